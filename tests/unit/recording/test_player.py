@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
 from quorate.protocol import zookeeper_client as zk
+from quorate.protocol.extensions import OWN_SUPERVISOR
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.sasl import secrets_of
 from quorate.protocol.zookeeper import OpCode
@@ -130,7 +131,9 @@ def test_the_secret_of_the_groups_is_left_out():
     for now_ms in range(2_100, 3_000, 100):
         node.server.tick(now_ms, now_ms)
         node.settle()
-    node.send(HANDSHAKE + zk.auth("supervisor", b"swordfish!").frame(-4))
+    # A first group gives no other session until it has heard from the others.
+    handshake = HANDSHAKE.replace(encode_buffer(bytes(16)), encode_buffer(OWN_SUPERVISOR))
+    node.send(handshake + zk.auth("supervisor", b"swordfish!").frame(-4))
     assert b"swordfish" not in b"".join(data for part in node.parts for data in part)
     assert "swordfish" not in repr(node.server.settings)
     for first in range(len(node.parts)):
