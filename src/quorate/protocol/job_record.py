@@ -86,13 +86,16 @@ class JobRecord(NamedTuple):
     unknown: int = 0
 
 
-def restored_ms(fence: int, date_ms: int) -> int:
+def restored_ms(fence: int, date_ms: int, restored_zxid: int = 0) -> int:
     """When the cluster that gave this fence was restored, or a little later; 0 if it never was.
 
     Its zxid jumped to the clock in microseconds, and has fallen behind the clock ever since
     (``replication/zxid_floor.py``). A date well after ``date_ms`` came from a wrong clock.
+
+    It also jumps in a group that takes over the paths of a lost one. A job that still has its
+    record lost nothing then, and passes ``Layout.restored_zxid``.
     """
-    found_ms = fence // 1000
+    found_ms = min(fence, restored_zxid or fence) // 1000
     return found_ms if _RESTORED_MS_MIN < found_ms <= date_ms + 2 * SKEW_MAX_MS else 0
 
 

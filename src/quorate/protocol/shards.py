@@ -5,7 +5,7 @@ below it. The root group owns ``/``. Each group has a ``/zookeeper`` of its own.
 
     shard map   long version | buffer groups | int last group
                 | int count | (string top | int group | buffer ranges) ...
-    layout      int group | buffer namespace | directory | shard map
+    layout      int group | buffer namespace | directory | shard map | unless 0: long restored zxid
 
 A node of a group appends its layout to the reply to ``negotiate``. When that changes, it sends
 each connection that has negotiated an event of type ``LAYOUT_EVENT`` with the layout for a path,
@@ -267,18 +267,21 @@ class Layout(NamedTuple):
         namespace: equal in groups that were founded together, and in no others.
         directory: its group's, and where that has no entry, what its settings say.
         shards: its group's map.
+        restored_zxid: unless 0, no znode of its group went through a restore above this zxid.
     """
 
     group: int
     namespace: bytes
     directory: Directory
     shards: ShardMap
+    restored_zxid: int = 0
 
 
 def encode_layout(layout: Layout) -> bytes:
     """Encode a layout."""
     head = INT.pack(layout.group) + encode_buffer(layout.namespace)
-    return head + encode_directory(layout.directory) + encode_map(layout.shards, for_layout=True)
+    body = encode_directory(layout.directory) + encode_map(layout.shards, for_layout=True)
+    return head + body + (LONG.pack(layout.restored_zxid) if layout.restored_zxid else b"")
 
 
 def read_layout(reader: Reader) -> Layout:
@@ -290,4 +293,4 @@ def read_layout(reader: Reader) -> Layout:
     layout = Layout(reader.int32(), reader.string(), read_directory(reader), read_map(reader))
     if not 1 <= layout.group <= GROUP_NUMBER_MAX:
         raise RemoteProtocolError("a layout names no group")
-    return layout
+    return layout._replace(restored_zxid=reader.int64()) if reader.at + 8 <= reader.end else layout

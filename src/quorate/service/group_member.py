@@ -200,7 +200,8 @@ class GroupMember:
         group = self._tree.state.group
         if group is None or self.why_misplaced():
             return None
-        return Layout(group.number, group.namespace, self.directory(), group.shards)
+        restored_zxid = group.trust.restored_below(self._tree.state.floor)
+        return Layout(group.number, group.namespace, self.directory(), group.shards, restored_zxid)
 
     def tell_layout(self, sender: Client | None, replies_at: int) -> None:
         """A run changed the layout; its replies are at ``replies_at`` of the sender's output."""

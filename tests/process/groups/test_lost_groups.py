@@ -89,6 +89,29 @@ def test_a_group_is_written_off_only_on_request_and_never_serves_again(groups):
     assert "was written off" in operate(groups, "status", at=2, code=1)
 
 
+def test_only_jobs_that_have_lost_their_records_skip_after_a_write_off(groups):
+    """Although the zxid of the other group jumps as in a restore."""
+    runs = []
+
+    def once(path, period):
+        return operate(groups, "lock", "--once-per", period, path, "--", "echo", "RAN")
+
+    def run_job(client):
+        before = len(runs)
+        with client.job("/a/job", lambda *_: runs.append(1), every_ms=1_000):
+            wait_until(lambda: len(runs) > before, 20, "a run")
+
+    with quorate.connect_sync(groups.servers) as client:
+        run_job(client)
+        assert "RAN" in once("/b/daily", "1d")
+        assert "RAN" in once("/a/often", "15s")
+        groups[2].kill_all()
+        operate(groups, "groups", "remove", 2, "--lost", "--force")
+        assert "RAN" in once("/a/often", "15s")
+        assert "may have run" in once("/b/daily", "1d")
+        run_job(client)
+
+
 def test_a_group_that_only_the_operator_cannot_reach_is_not_written_off(groups, monkeypatch):
     """The other group's supervisor completes the reconciliation with it."""
     nodes_of = Siblings.nodes_of

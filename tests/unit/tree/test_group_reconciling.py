@@ -163,6 +163,7 @@ def test_a_sealed_source_keeps_what_its_target_has_lost(lost):
     space.trees[2].state.withholds = False
     space.reconcile(lost)
     assert not space.clients[1].get(b"/a/kept").error
+    assert not space.of(1).trust.restored_below(0)  # a job may have run at the target
 
 
 def test_an_emptied_target_of_the_first_move_does_not_pass_for_new():
@@ -271,3 +272,22 @@ def test_a_lost_path_above_a_private_shard_does_not_come_back_open():
     assert space.clients[1].send(wire.create(b"/app/new")).error == ErrorCode.NO_AUTH
     ann.do(wire.create(b"/app/new"))
     assert "/app: it is created again, empty; check its ACL" in str(space.of(1).trust.losses)
+
+
+def test_only_znodes_that_may_have_lost_writes_count_as_restored_wherever_they_move():
+    """Jobs skip up to that zxid. All zxids jump, by the write-off or by the moves."""
+    space = Space(4)
+    space.create(b"/kept", b"/recovered", b"/lost")
+    space.reshard(b"/recovered", 3)
+    space.reshard(b"/lost", 4)
+    space.recover(3, space.save(3))
+    space.reconcile(lost=[4])
+    jump = space.trees[1].zxid // 2
+    space.mount(1, space.save(1))
+    space.reshard(b"/kept", 2)
+    assert 0 < space.of(2).trust.restored_below(0) < jump < space.trees[2].zxid
+    assert space.of(2).trust.restored_below(jump) == jump
+    assert not space.of(3).trust.restored_below(0)
+    space.clients[3].do(reshard(b"/recovered", 2))
+    space.mover(3).move(b"/recovered")
+    assert space.of(2).trust.restored_below(0) > jump

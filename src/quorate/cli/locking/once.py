@@ -99,11 +99,13 @@ class OncePer:
         self._date_offset_ms = (await client.get(hold.path)).stat.ctime - entered_ms
         await self._read(client)
         start = self._start(self._date_offset_ms, hold.fence)
+        if self._record and self._record.last and (layout := hold.contender.core.layout):
+            start = start._replace(restored_zxid=layout.restored_zxid)
         record = periods.claim(self._record, self._period_ms, start)
         if record is None:
             if periods.may_have_run(self._record, self._period_ms, start):
-                reason = "the cluster was restored in this period, and the command may have run"
-                raise Skipped(f"{reason} before that", is_news=True)
+                reason = "the cluster was restored in this period, or lost a group"
+                raise Skipped(f"{reason}, and the command may have run before that", is_news=True)
             assert self._record is not None
             assert self._record.last is not None
             raise Skipped(f"{self._record.last.by} has run the command in this period")

@@ -32,6 +32,7 @@ class Start(NamedTuple):
         by: the note of its hold.
         fence: of its hold.
         shift_ms: how far daylight saving has moved local time forward since the last run began.
+        restored_zxid: that of its group's layout, if the record has a run.
     """
 
     asked_ms: int
@@ -39,11 +40,17 @@ class Start(NamedTuple):
     by: str = ""
     fence: int = 0
     shift_ms: int = 0
+    restored_zxid: int = 0
+
+    @property
+    def restored_ms(self) -> int:
+        """Up to when the record may lack runs; 0 if it lacks none."""
+        return job_record.restored_ms(self.fence, self.now_ms, self.restored_zxid)
 
 
 def may_have_run(record: JobRecord | None, period_ms: int, start: Start) -> bool:
     """Whether the cluster before a restore may have claimed this period, unknown to the record."""
-    restored_ms = job_record.restored_ms(start.fence, start.now_ms)
+    restored_ms = start.restored_ms
     if not restored_ms:
         return False
     base_ms = _base_ms(record, period_ms, start)
@@ -80,8 +87,7 @@ def claim(record: JobRecord | None, period_ms: int, start: Start) -> JobRecord |
         if passed < 1:
             return None
         if record.schedule == schedule:
-            restored_ms = job_record.restored_ms(start.fence, start.now_ms)
-            unknown = max(0, _passed(base_ms, restored_ms, period_ms))
+            unknown = max(0, _passed(base_ms, start.restored_ms, period_ms))
             missed = passed - 1 - unknown
         due_ms = base_ms + passed * period_ms
         if start.asked_ms - due_ms > period_ms // 2:  # the next run must not follow at once

@@ -258,7 +258,8 @@ class JobCore(Participant):
         if self._may_still_run(term, record, date_ms):
             yield self.core.now_ms + GRACE_POLL_MS
             return
-        restored_ms = job_record.restored_ms(term.fence, date_ms)
+        restored_zxid = self.core.layout.restored_zxid if found and self.core.layout else 0
+        restored_ms = job_record.restored_ms(term.fence, date_ms, restored_zxid)
         agenda = Agenda(record, self.schedule, self.missed, date_ms, term.awaited_ms, restored_ms)
         if found is None and self._has_seen_record:
             agenda.remarks.insert(0, "its record was deleted or overwritten; writing a new one")

@@ -188,7 +188,9 @@ def _install(state: State, group: Group, txn: Transaction, reader: Reader) -> No
     floor = min(max(txn.time_ms, 0) * 1000, FLOOR_MAX)
     losses = remapping.affected_shards(group, shards, txn.time_ms)
     is_source = moves.sealed is not None and moves.sealed.move.source == group.number
-    if trust.doubt or is_source or losses:
+    is_outdated = trust.doubt != Doubt.NONE or is_source
+    trust.restored_zxid = 0 if is_outdated else trust.restored_zxid or txn.zxid
+    if is_outdated or losses:
         raise_fences(txn, floor)
     _end_transactions(group, shards, void)
     moves.outgoing = None

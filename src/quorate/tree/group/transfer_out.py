@@ -6,6 +6,8 @@ BAD_VERSION and starts again, since its last slice may be another node's in plac
     data    long zxid | long time | row ...
     row     string path | buffer record | buffer owner or class          no record: it is gone
 
+After a reconciliation, a first row without a path has ``Trust.restored_below`` for its record.
+
 Invariant: applied in order, the rows create parents before their children, remove them after their
 children, and create siblings in the order that they have here.
 """
@@ -35,6 +37,7 @@ from quorate.tree.state import State
 from quorate.tree.znode import ObjectZnode, Stored, Znode, encode_record
 
 HEAD: Final = Struct(">qq")
+NO_PATH: Final = encode_buffer(b"")
 CHANGED_SPARE: Final = 1_000_000
 """With so many more changed paths than znodes the mover must be gone, and the notes are dropped."""
 
@@ -129,6 +132,8 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
     is_drained = copying.is_walked and not copying.changed
     is_final = is_drained and seal in group.ledger.prepared and is_quiet(group, shard)
     head = HEAD.pack(state.zxid, max(state.time_ms, state.host.time_ms))
+    if restored_zxid := group.trust.restored_below(state.floor):
+        head += NO_PATH + encode_buffer(LONG.pack(restored_zxid)) + encode_buffer(b"")
     top = hand_over.encode_top(state, move.path)
     status = (copying.is_walked, len(copying.changed), is_final, group.shards.version)
     return encode_slice(Slice("", *status, top, len(rows), head + b"".join(rows)))

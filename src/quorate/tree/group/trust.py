@@ -16,11 +16,12 @@ class Trust:
 
     Attributes:
         rejoined_floor: the zxid floor of its last restore, if some other group had no part in that.
+        restored_zxid: see ``restored_below``.
         losses: the newest, oldest first.
     """
 
     def __init__(self) -> None:
-        self.doubt = self.ballot = self.groups_heard = self.rejoined_floor = 0
+        self.doubt = self.ballot = self.groups_heard = self.rejoined_floor = self.restored_zxid = 0
         self.losses: list[Loss] = []
 
     def reset(self, doubt: int) -> None:
@@ -36,6 +37,13 @@ class Trust:
         """
         return self.doubt == Doubt.NONE or self.ballot > 0
 
+    def restored_below(self, floor: int) -> int:
+        """No znode here went through a restore above this zxid; 0 if only the present one is sure.
+
+        Jobs take a jump of the zxid for a restore, but it also jumps when another group is lost.
+        """
+        return self.restored_zxid and max(self.restored_zxid, floor)
+
     def note(self, losses: list[Loss]) -> None:
         """Add losses; one that is noted again gets the new date."""
         texts = {each.text for each in losses}
@@ -48,14 +56,15 @@ class Trust:
 
     def rows(self) -> list[bytes]:
         """For snapshots and the digest; none while it is as in earlier releases."""
-        if not (self.doubt or self.ballot or self.rejoined_floor or self.losses):
+        zxids = (self.rejoined_floor, self.restored_zxid)
+        if not (self.doubt or self.ballot or any(zxids) or self.losses):
             return []
         head = INT.pack(self.doubt) + LONG.pack(self.ballot) + INT.pack(self.groups_heard)
-        return [head, LONG.pack(self.rejoined_floor), encode_losses(self.losses)]
+        return [head, *[LONG.pack(each) for each in zxids], encode_losses(self.losses)]
 
     def read(self, reader: Reader) -> None:
         """Take what ``rows`` made; raises ``RemoteProtocolError`` if it is malformed."""
         if reader.at < reader.end:
             self.doubt, self.ballot = reader.int32(), reader.int64()
             self.groups_heard, self.rejoined_floor = reader.int32(), reader.int64()
-            self.losses = read_losses(reader)
+            self.restored_zxid, self.losses = reader.int64(), read_losses(reader)
