@@ -24,6 +24,7 @@ from quorate.protocol.reconciling import GroupReport
 
 POLL_SECONDS: Final = 0.01
 IDLE_POLL_SECONDS: Final = 0.1
+RECONNECT_SECONDS: Final = 1.0
 IDLE_MS: Final = 5_000
 """Its sessions are closed after this long without work; checks then open their own again."""
 
@@ -78,7 +79,7 @@ async def supervise(post: Post) -> None:
         await _Shift(post, engine, router).work(errors)
     except QuorateError as error:
         events.SUPERVISOR_STUCK.log(subject="its work", reason=_explain(error))
-        await asyncio.sleep(1)
+        await asyncio.sleep(RECONNECT_SECONDS)
     finally:
         await engine.dispose()
 
@@ -120,7 +121,8 @@ class _Shift:
         supervisor = Supervisor(router, self._engine.core.group, self._report)
         worked_ms = now_ms()
         while post.is_wanted and not (self._is_broken or router.is_closing):
-            if post.namespace != router.namespace:  # a reconciliation has changed it
+            if post.namespace != router.namespace:  # after a reconciliation, or at a wrong address
+                await asyncio.sleep(RECONNECT_SECONDS)
                 return
             if errors:
                 raise errors[0]

@@ -512,7 +512,7 @@ class SessionCore(SessionState):
         """Record the layout that the node has sent; reconnect if it is in the wrong group."""
         if self.sibling is None:
             self.layout = layout
-        elif objection := self.sibling.objection_to(layout):
+        elif objection := self.sibling.examine(layout):
             if self._is_new_session:  # still unused, and the right group does not know it
                 self.session, self.password = (
                     Session(0, self.settings.timeout_ms),

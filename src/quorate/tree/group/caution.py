@@ -4,23 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.protocol.groups import (
-    SPREAD,
-)
+from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import WAITING, Progress
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_RECONCILING
-from quorate.tree.group import (
-    hand_over,
-    transfer_in,
-)
+from quorate.tree.group import hand_over, transfer_in
 from quorate.tree.group.group import Group, require_supervisor
-from quorate.tree.multi import (
-    HandOver,
-    Part,
-    Regroup,
-)
+from quorate.tree.multi import HandOver, Part, Regroup
 from quorate.tree.refused import Refused
 from quorate.tree.state import State, Transaction
 

@@ -180,8 +180,8 @@ class Sibling:
 
     # ---- the layout ----------------------------------------------------------------------------
 
-    def objection_to(self, layout: Layout | None) -> str:
-        """Why a node with this layout must not be used; empty if it may."""
+    def examine(self, layout: Layout | None) -> str:
+        """Follow a restore that this layout shows. Return why its node must not be used, if so."""
         siblings, shards = self._siblings, self._siblings.shards
         if layout is None:
             if self._may_begin_anew() and not self._are_others_connected():
