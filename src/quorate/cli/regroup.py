@@ -41,6 +41,10 @@ SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --gr
 
 _T = TypeVar("_T")
 _F = TypeVar("_F", bound=Callable[..., Any])
+_NAME_SECOND: Final = (
+    "also append its addresses to `groups` in the settings of group 1, so that group 1 waits for "
+    "it if it ever starts empty (docs/groups.md#from-one-cluster-to-groups)"
+)
 _LINE_SECONDS: Final = 2.0
 _DAY_MS: Final = 86_400_000
 _RANGE: Final = re.compile(r" *[0-9]{1,3} *")
@@ -289,6 +293,8 @@ def add(addresses: str, as_json: bool, servers: str, secret: str, tls: TlsFiles)
     work = partial(roster.add_group, number=number, hosts=addresses)
     _, groups = _supervise(_Meter(), work, servers, secret, tls)
     _finish(groups, as_json, f"group {number} is added; give it data with `spread` or `move`")
+    if len(groups.servers) == 2 == number:
+        click.echo(_NAME_SECOND, err=True)
 
 
 @click.command("remove", short_help="Move a group's data to the others, and take it out.")

@@ -228,3 +228,25 @@ def test_a_client_closes_if_a_single_cluster_replaces_its_groups(groups):
         first.start()
         with pytest.raises(quorate.ClientClosed, match="replaced by a single cluster"):
             client.get("/a")
+
+
+def test_a_first_group_that_is_restored_alone_waits_for_groups_that_it_never_knew(tmp_path):
+    """Neither its backup nor its settings name them, and they are down when it starts."""
+    with Groups(tmp_path, options=SHORT_LEASES, kind=Cluster) as groups:
+        first, second = groups[1].nodes[1], groups[2].nodes[1]
+        for node in (first, second):
+            node.options += ["--groups", f"{groups.servers};"]
+            node.start()
+        operate(groups, "shell", "create", "/b")
+        backup = tmp_path / "backup"
+        operate(groups, "snapshot", "save", backup, "--admin", f"{HOST}:{first.admin_port}")
+        assert "append its addresses" in operate(groups, "groups", "add", groups[2].servers)
+        operate(groups, "groups", "move", "/b", "--to", 2)
+        operate(groups, "shell", "set", "/b", "later")
+        second.kill()
+        restore(groups, 1, backup, "--alone")
+        first.start()
+        first.wait_logged("waits for a group 2")
+        wait_doubt(first, "recovered")
+        groups.start()
+        assert "later" in operate(groups, "shell", "get", "/b")

@@ -26,7 +26,7 @@ from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.transplant import NewDirectory, Source
 from quorate.tree.group.ledger import Committed
-from quorate.tree.group.reconciling import doubt_recovery
+from quorate.tree.group.reconciling import doubt_restore_alone
 from quorate.tree.group.revival import revive
 from quorate.tree.tree import Tree
 
@@ -135,7 +135,7 @@ def restore_member(
     key = bytes.fromhex(manifest["key"])
     if is_alone:
         assert tree.state.group is not None
-        doubt_recovery(tree.state.group)
+        doubt_restore_alone(tree.state.group)
         key += b"alone"
     else:
         revive(tree, key, sorted([*manifest["groups"], *manifest["lacks"]]), forgotten)

@@ -95,7 +95,14 @@ def doubt_founding(state: State, group: Group) -> None:
 def doubt_recovery(group: Group) -> None:
     """It has lost its latest writes. Groups that are restored together have pledges instead."""
     if not awaits_others(group.ledger):
-        group.trust.reset(Doubt.RECOVERED)
+        group.trust.doubt, group.trust.ballot = int(Doubt.RECOVERED), 0
+
+
+def doubt_restore_alone(group: Group) -> None:
+    """The operator says that there are other groups. If its map has none, they must find it."""
+    doubt_recovery(group)
+    if len(group.shards.groups) == 1:
+        group.trust.groups_heard = group.shards.last_group + 1
 
 
 def apply(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:

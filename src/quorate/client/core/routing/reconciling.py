@@ -196,7 +196,10 @@ def _why_not(reports: Reports, group: int, *, is_emptied: bool) -> str:
     if report.is_released:
         return "is below feature level 3; upgrade it"
     if report.groups_heard > rank[0]:
-        return f"has heard of a group {report.groups_heard}, which no group that answers knows"
+        return (
+            f"waits for a group {report.groups_heard}, which no group that answers knows. If no "
+            "later group is left, restore a backup without --alone"
+        )
     if report.doubt == Doubt.RECOVERED or (is_emptied and report.doubt):
         return ""
     if report.namespace != _namespace_of(reports):
