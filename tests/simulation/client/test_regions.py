@@ -2,11 +2,14 @@
 
 import asyncio
 from itertools import cycle, islice
+from unittest.mock import patch
 
 import pytest
 
 import quorate
 from quorate.client.core.routing import mover
+from quorate.service.controls import SetLimits
+from quorate.tree.group import transfer_in
 from quorate.tree.tree import Tree
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
@@ -183,6 +186,24 @@ async def test_a_move_that_cannot_gain_on_its_writers_is_given_up(cluster):
     assert (type(error), pause < 1) == (quorate.Refused, True)
     assert "written faster than it can be copied" in str(error)
     assert b"/shop" not in cluster.tree(2).znodes
+
+
+@pytest.mark.long
+@in_virtual_time(groups=2, apart_ms=80)
+async def test_a_full_target_takes_no_part_of_a_value_for_a_slice(cluster, client):
+    """It refuses the large first piece, and would accept the small last one."""
+    await place_both(client)
+    for number in range(61):
+        await client.create(f"/a/{number}", bytes(50_000))
+    await client.create("/a/large", b"\0\1" * 512_000)
+    cluster.leader(2).call(lambda core: core.control(SetLimits(3, 4_000_000)))
+    await asyncio.sleep(1)
+    with (
+        patch.object(transfer_in, "_import", wraps=transfer_in._import) as parse,
+        pytest.raises(quorate.Refused, match="no room"),
+    ):
+        await client.move("/a", group=2)
+    assert {call.args[-1][:4] for call in parse.call_args_list} == {bytes(4)}  # of a small zxid
 
 
 @pytest.mark.long

@@ -3,7 +3,10 @@
 A *window* limits what is under way. It grows while answers take at most twice the shortest round
 trip, and shrinks otherwise. So a far link is filled, and a slow link or target gets no long queue.
 
-Invariant: ``flush`` returns only if the target has staged every piece, in the order of sending.
+Invariants:
+    * ``flush`` returns only if the target has staged every piece, in the order of sending
+    * the last of several pieces is under way alone. A full target may refuse one piece and accept
+      the next, and would then take the middle of a znode's data for a slice
 """
 
 from __future__ import annotations
@@ -74,14 +77,16 @@ class Staging:
         data = found.data
         size = max(self._context.request_bytes_max - _REQUEST_SPARE_BYTES, 64)
         for at in range(0, len(data), size):
-            yield from self._await_less(self._window_bytes, timeout_ms)
             part, is_last = data[at : at + size], at + size >= len(data)
+            yield from self._await_less(1 if is_last and at else self._window_bytes, timeout_ms)
             cost = max(len(part) + is_last * found.znodes * _ZNODE_BYTES, self._slice_bytes // 4, 1)
             answered = Signal()
             self._under_way.append(answered)
             self._used_bytes += cost
             piece = moves.LAST_PIECE if is_last else moves.PIECE
             self._context.spawn(self._carry(piece, part, cost, answered))
+        if len(data) > size:
+            yield from self.flush(timeout_ms)
 
     def flush(self, timeout_ms: int) -> Procedure[None]:
         """Wait until the target has all that was added."""
