@@ -234,7 +234,10 @@ class Agent:
             process = self._processes.setdefault(number, _Process(node))
             is_due = now_ms >= process.due_ms and not plan.groups[number].former
             if is_due and not process.is_running:
-                self._start(plan, Key(number, node), process, now_ms)
+                try:
+                    self._start(plan, Key(number, node), process, now_ms)
+                except DiskFull:
+                    process.failure, process.due_ms = "the disk is full", now_ms + BACKOFF_MS_MIN
         self._clear_away(plan)
         if not plan.version and (root := self._processes.get(ROOT_GROUP)) and root.is_running:
             self._give_up_founders(Key(ROOT_GROUP, root.node), now_ms)
@@ -292,7 +295,8 @@ class Agent:
             self._remember(Memory(self.plan, [*self._memory.begun, key.group]))
 
     def _watch(self, key: Key, process: _Process, now_ms: int) -> None:
-        self._note_data(key)
+        with suppress(DiskFull):  # the next tick tries again
+            self._note_data(key)
         if sight := self._installation.sight(key):
             process.size_bytes = sight.size_bytes
         if (ending := self._installation.ending(key)) is not None:
@@ -318,8 +322,7 @@ class Agent:
             process.failure, process.due_ms = "its data is lost", now_ms + BACKOFF_MS_MAX
             return
         if is_empty and self._saved_version < plan.version:
-            process.failure, process.due_ms = "the disk is full", now_ms + BACKOFF_MS_MIN
-            return
+            raise DiskFull("the plan is not saved")
         if is_empty and founders:
             # Nodes that choose the id themselves need every founder, and one may be dead.
             cluster_id = sha256(f"{plan.origin} {number}".encode()).digest()[:16]

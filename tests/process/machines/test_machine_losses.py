@@ -121,9 +121,9 @@ def test_groups_are_recovered_from_the_only_machine_that_is_left(tmp_path):
         for number in (1, 2):
             (survivor,) = (tmp_path / "m1").glob(f"group-{number}-*")
             copy = shutil.copytree(survivor, tmp_path / survivor.name)
-            offer(
-                machines, "m1", number, 100, "cluster", "recover", copy, "--force", "--yes", "--to"
-            )
+            recover = ("cluster", "recover", copy, "--force", "--yes", "--to")
+            offer(machines, "m1", number, 100, *recover)
+        offer(machines, "m2", 2, 2**32 - 1, *recover)  # ignored: it would leave no id for others
         for number in (1, 2):
             wait_set_aside(machines, "m1", f"group-{number}")
         machines.wait_whole()

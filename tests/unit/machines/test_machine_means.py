@@ -1,14 +1,17 @@
 """Shares of memory, room for replicas, stalled rebuilds and lost groups, without any node."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from quorate.errors import DiskFull
+from quorate.machines.agent import BACKOFF_MS_MIN, Agent, Installation, Memory
 from quorate.machines.coordinator import Coordinator
 from quorate.machines.description import describe
 from quorate.machines.placement import first_plan
-from quorate.machines.records import Lead, Replica, Stage, Verb, Wish
-from quorate.machines.room import shares
+from quorate.machines.records import Lead, Replica, Stage, Verb, Wish, encode
+from quorate.machines.room import Means, shares
 from quorate.machines.rounds import Overview
 from quorate.protocol.shards import first_map
 
@@ -28,6 +31,20 @@ def test_all_replicas_may_grow_until_they_fill_the_budget_together(sizes):
 def test_no_share_rises_on_a_full_machine():
     """Locks may pass a cap, and must not pull it along; a small group keeps some room."""
     assert shares(1_600, {1: 1_690, 2: 10}, {1: 1_590, 2: 100}) == {1: 1_590, 2: 100}
+
+
+def test_a_full_disk_holds_back_only_the_replica_that_is_not_noted_yet():
+    """It starts as soon as there is space."""
+    disk = Mock(Installation, offers=dict, directories=list, means=lambda: Means(0, 0))
+    disk.save.side_effect = DiskFull("full")
+    disk.sight.return_value = disk.ending.return_value = None
+    plan = first_plan(machines("abc"), [1, 2], 3)
+    plan.version = 1
+    agent = Agent(machines("abc")[0], disk, encode(Memory(plan, [1])))
+    for now_ms, started in ((0, [1]), (BACKOFF_MS_MIN, [1, 2])):
+        agent.tick(now_ms)
+        assert [call.args[0].key.group for call in disk.start.call_args_list] == started
+        disk.save.side_effect = None
 
 
 def with_means(plan, alive, size_bytes, **means):

@@ -119,10 +119,13 @@ class MachineDirectory:
     def found(self, key: Key, founders: str, cluster_id: bytes) -> None:
         """Make a founder's directory, whole or not at all; durable on return."""
         scratch = self.scratch()
-        with closing(RealDisk(scratch)) as disk:
-            own = Identity(cluster_id, key.node, secrets.token_bytes(16), founding=founders)
-            save_identity(disk, own)
-        self.install(scratch, key)
+        try:
+            with closing(RealDisk(scratch)) as disk:
+                own = Identity(cluster_id, key.node, secrets.token_bytes(16), founding=founders)
+                save_identity(disk, own)
+            self.install(scratch, key)
+        finally:
+            shutil.rmtree(scratch, ignore_errors=True)
 
     def install(self, source: Path, key: Key) -> None:
         """Give a directory to a replica that has no data; durable on return."""

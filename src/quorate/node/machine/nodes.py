@@ -36,6 +36,7 @@ Ask = Callable[[Address, Request], Awaitable[Request]]
 
 _POLL_SECONDS: Final = 0.25
 _LOOK_SECONDS: Final = 0.5
+_OFFERED_ID_MAX: Final = 2_000_000_000  # the later replicas of its group need higher ones
 _NEED_AN_OPERATOR: Final = (EXIT_SETTINGS, EXIT_DISK, EXIT_DIRECTORY)
 _MANAGERS_VARIABLES: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")
 _LOCAL_STATUS: Final = {"ask": "status", "hops": 2}  # so often forwarded that a follower refuses
@@ -132,12 +133,14 @@ class Nodes:
         directory, found = self._directory, {}
         for group, own in (offers := directory.offers()).items():
             address = directory.machine.peer_address(group)
-            if own and own.founding == cluster_text({own.node_id: address}):
+            is_alone = own and own.founding == cluster_text({own.node_id: address})
+            if own and is_alone and own.node_id <= _OFFERED_ID_MAX:
                 found[group] = own.node_id
             elif group not in self._unfit_offers:
                 events.MACHINE_RESTORES.log(
                     words=f"{directory.offer_path(group)} counts once it is a complete, readable "
                     f"result of `snapshot restore` or `cluster recover`, for --cluster ID={address}"
+                    f" with an ID up to {_OFFERED_ID_MAX}"
                 )
         self._unfit_offers = offers.keys() - found.keys()
         return found
