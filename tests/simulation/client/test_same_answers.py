@@ -40,7 +40,7 @@ from simulation.client.random_programs import (
     data_path,
     plain,
 )
-from support.virtual_time import SimulatedCluster
+from support.virtual_time import SimulatedCluster, in_virtual_time
 
 pytestmark = pytest.mark.long
 
@@ -154,6 +154,15 @@ def test_groups_answer_as_one_cluster_does(seed):
         assert found == expected, f"call {at}: {found} on groups, {expected} on one cluster"
     assert len(groups.answers) == len(single.answers)
     assert groups.changes >= 10
+
+
+@in_virtual_time(groups=2)
+async def test_a_write_in_any_group_shows_that_writes_are_applied_once(cluster, client):
+    """Few seeds have a client that has written only outside its first group."""
+    await client.place("/b", group=2)
+    async with cluster.connect() as writer:
+        await writer.set("/b", b"")
+        assert writer.exactly_once is True
 
 
 CLASSES = (

@@ -159,7 +159,8 @@ class Client:
     @property
     def exactly_once(self) -> bool | None:
         """Whether the service supports exactly-once writes; None until a write detects it."""
-        return self._engine.core.traffic.numbering.known
+        is_known = any(core.traffic.numbering.known for core in self._engine.cores)
+        return is_known or self._engine.core.traffic.numbering.known
 
     @property
     def hangup_timeout_ms(self) -> int:
