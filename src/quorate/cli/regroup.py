@@ -45,6 +45,10 @@ _NAME_SECOND: Final = (
     "also append its addresses to `groups` in the settings of group 1, so that group 1 waits for "
     "it if it ever starts empty (docs/groups.md#from-one-cluster-to-groups)"
 )
+_LOST_ACLS: Final = (
+    "Their ACLs are lost too. If any was private, stop the programs that use it until you have "
+    "created it again; they would create it with their own ACL, which is open by default"
+)
 _LINE_SECONDS: Final = 2.0
 _DAY_MS: Final = 86_400_000
 _RANGE: Final = re.compile(r" *[0-9]{1,3} *")
@@ -343,13 +347,13 @@ def _write_off(
 ) -> None:
     meter, names = _Meter(), " and ".join(f"group {each}" for each in numbers)
     stakes, groups = _supervise(meter, partial(write_off.stakes_of, groups=numbers), **reach)
-    context = status_context(reach["servers"], reach["tls"])
-    for number in numbers:  # a group with full disks gives no session, and is not lost
-        if (hosts := groups.servers.get(number)) and ask_all(hosts, context).has_quorum:
-            raise Refused(f"group {number} has a quorum at {hosts}; stop its nodes for good first")
+    for number in numbers:
+        _require_no_quorum(groups, number, reach["servers"], reach["tls"])
     click.echo(f"a write-off of {names} loses{':' if stakes else ' nothing'}", err=True)
     for line in stakes:
         click.echo(printable(f"  {line}"), err=True)
+    if stakes:
+        click.echo(_LOST_ACLS, err=True)
     if not is_confirmed:
         raise Refused("nothing is changed. Restore or recover what you can; else add --force")
     # A holder's clock may be 10 % slow.
@@ -363,6 +367,13 @@ def _write_off(
         paths = ", ".join(loss_fields(each)["paths"])
         click.echo(printable(f"  {each.text}{paths and ': '}{paths}"))
     click.echo(f"written off: {names}. Never start a node from the old directories again")
+
+
+def _require_no_quorum(groups: Groups, number: int, servers: str, tls: TlsFiles) -> None:
+    """A group with full disks gives no session, and is not lost."""
+    hosts = groups.servers.get(number)
+    if hosts and ask_all(hosts, status_context(servers, tls)).has_quorum:
+        raise Refused(f"group {number} has a quorum at {hosts}; stop its nodes for good first")
 
 
 def _timeout_ms_max(servers: str, secret: str, tls: TlsFiles) -> int:
@@ -390,15 +401,24 @@ def address(
     """
     if (found := _group_at(addresses, servers, tls, must_serve=False)) != group:
         raise Refused(f"the nodes at {addresses} are of group {found}, not of group {group}")
-    ours, _ = _supervise(_Meter(), roster.own_map, servers, secret, tls)
+    ours, groups = _supervise(_Meter(), roster.own_map, servers, secret, tls)
     theirs, _ = _supervise(_Meter(), reconciling.own_report, addresses, secret, tls)
-    # A member can be one change behind. Another cluster would confirm commits that it never had.
-    is_behind = theirs.rank[1] < max(ours.version - 1, 0)
-    if group in ours.groups and is_behind and theirs.doubt != Doubt.RECOVERED:
-        raise Refused(f"the nodes at {addresses} lack the data of group {group}: they are new")
+    # Another cluster would confirm commits that it never had. A member of an earlier release does
+    # not tell which change it has prepared, and can be one behind.
+    is_behind = theirs.reach[1] < max(ours.version - theirs.is_released, 0)
+    is_empty = group in ours.groups and is_behind and theirs.doubt != Doubt.RECOVERED
+    if is_empty:
+        if group != ROOT_GROUP or not theirs.doubt:
+            raise Refused(
+                f"the nodes at {addresses} lack the data of group {group}: they are new. Stop them "
+                "(docs/groups.md#a-lost-group)"
+            )
+        _require_no_quorum(groups, group, servers, tls)
     work = partial(roster.publish, servers={group: addresses})
     untold, groups = _supervise(_Meter(), work, servers, secret, tls)
     _finish(groups, as_json, f"group {group} is at {addresses}")
+    if is_empty and group in untold:  # it may have another namespace; the write-off tells it
+        untold.remove(group)
     if untold:
         raise DidNotHappen(f"group {untold[0]} was not told; run this again when it serves")
 

@@ -216,7 +216,7 @@ class Rounds:
     def _lay_out(self) -> Procedure[None]:
         """Any founder stores the first plan. A later one is missing only in another root."""
         plan = self._agent.plan
-        if plan is not None and (not plan.version or self._leads_restored_root(plan)):
+        if plan is not None and (not plan.version or self._revive_root(plan)):
             parts = [_create(path, b"") for path in (TOP, LIVE, REQUESTS)]
             with suppress(NodeExists):
                 first = _create(PLAN, encode(plan))
@@ -228,11 +228,20 @@ class Rounds:
                 "that; if the plan was deleted, save a backup and restore it with --restore"
             )
 
-    def _leads_restored_root(self, plan: Plan) -> bool:
-        """Its data may have been written off. If it serves, the other groups have accepted it."""
+    def _revive_root(self, plan: Plan) -> bool:
+        """Whether this machine leads a root whose data was written off, and that serves again.
+
+        Until then it publishes the root's addresses, since there is no coordinator without a plan.
+        """
         own = self._agent.report().replicas.get(ROOT_GROUP)
-        serves = own is not None and own.lead is not None and not own.lead.why_not_serving
-        return serves and bool(plan.groups[ROOT_GROUP].restored)
+        if own is None or own.lead is None or not plan.groups[ROOT_GROUP].restored:
+            return False
+        known = {number: each.hosts for number, each in self._context.directory.items()}
+        right = [number for number in plan.groups if known.get(number) == plan.servers(number)]
+        if right and ROOT_GROUP not in right:  # with none, it has the data of other groups
+            servers = {ROOT_GROUP: plan.servers(ROOT_GROUP)}
+            self._begin("publish the addresses of group 1", self._publish(servers))
+        return not own.lead.why_not_serving
 
     def _read_plan(self) -> Procedure[None]:
         znode: Znode

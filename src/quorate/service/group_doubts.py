@@ -18,7 +18,8 @@ _REASONS: Final[dict[int, str]] = {
     ),
     Doubt.RECOVERED: (
         "was recovered or restored alone, and reconciles its shard map. That needs all other "
-        f"groups; its leader's log says what it waits for{_SEE}"
+        "groups, and `quorate groups address` if any group has new addresses, also this one. Its "
+        f"leader's log says what it waits for{_SEE}"
     ),
     Doubt.BEHIND: (
         "is empty or on an old volume: the other groups have a shard map that it does not know. "

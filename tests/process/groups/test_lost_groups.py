@@ -136,6 +136,34 @@ def test_an_emptied_first_group_is_found_by_the_others_and_goes_on_empty(groups)
         assert (client.exists("/a"), client.get("/b").data) == (None, b"old")
 
 
+@pytest.mark.parametrize("was_restored", [False, True])
+def test_a_lost_first_group_begins_again_at_another_address(groups, tmp_path, was_restored):
+    """No other group can find it there. It displaces no group 1 that still serves."""
+    if was_restored:  # the namespace no longer follows from the secret
+        save(groups, tmp_path / "backup")
+        groups.kill_all()
+        for number in (1, 2):
+            restore(groups, number, tmp_path / "backup")
+        groups.start()
+        operate(groups, "groups", "address", 1, groups[1].servers)
+    with Cluster(tmp_path / "new", 1) as new:
+        node, address = new.nodes[1], ("groups", "address", 1, new.servers)
+        node.options = [*groups[1].nodes[1].options, "--empty-data", "lost"]
+        node.options += ["--groups", f"{new.servers};"]
+        node.start()
+        assert node.process.wait(PATIENCE) == 5
+        node.options[-1] += groups[2].servers
+        node.start()
+        wait_until(lambda: (node.status() or {}).get("group", {}).get("doubt"), PATIENCE, "doubt")
+        assert "has a quorum" in operate(groups, *address, at=2, code=1)
+        groups[1].kill_all()
+        operate(groups, *address, at=2)
+        assert not node.status()["serving"]
+        operate(groups, "groups", "remove", 1, "--lost", "--force", at=2)
+        with quorate.connect_sync(new.servers) as client:
+            assert (client.exists("/a"), client.get("/b").data) == (None, b"old")
+
+
 @pytest.mark.parametrize("number", [1, 2])
 def test_a_group_is_restored_alone(groups, tmp_path, number):
     """It drops what it has given away since, and what it has gained has its parent's ACL."""

@@ -163,9 +163,9 @@ def test_the_first_group_goes_on_without_its_data(tmp_path):
         empty, at = tmp_path / "empty", lambda offset: f"127.0.0.1:{machines.port + offset}"
         serve = quorate_command(
             *("serve", "--stop-with-stdin", "--id=1", f"--data={empty}", f"--cluster=1={at(150)}"),
-            *(f"--listen={at(0)}", f"--peer-listen={at(150)}", f"--admin-listen={at(250)}"),
-            *("--group=1", f"--groups={at(0)};", f"--groups-secret-file={machines.secret}"),
-            "--session-timeout-max=8s",
+            *(f"--listen={at(50)}", f"--peer-listen={at(150)}", f"--admin-listen={at(250)}"),
+            *("--group=1", f"--groups={at(50)};{at(1)}", f"--groups-secret-file={machines.secret}"),
+            *("--session-timeout-max=8s", "--empty-data=lost"),
         )
 
         def says(offset, text):
@@ -173,7 +173,8 @@ def test_the_first_group_goes_on_without_its_data(tmp_path):
 
         wait_until(lambda: says(1, "standalone"), PATIENCE, "group 2")
         with subprocess.Popen(serve, stdin=subprocess.PIPE, env=machines.environ):
-            wait_until(lambda: says(0, "is empty"), PATIENCE, "its doubt")
+            wait_until(lambda: says(50, "is empty") or says(50, "is new"), PATIENCE, "its doubt")
+            operate(machines, "groups", "address", 1, at(50), "--servers", at(1))
             operate(machines, "groups", "remove", 1, "--lost", "--force", "--servers", at(1))
         offer(machines, "m1", 1, 10, "cluster", "recover", empty, "--force", "--yes", "--to")
         machines.wait_whole()

@@ -48,6 +48,10 @@ Of a backup of groups, restore every member of every group. They serve clients o
 up. If only one group is lost, restore its members with --alone (docs/backups.md#groups).
 """
 
+_ABOUT_ALONE = """In a machine's directory, that machine starts it.
+Paths that have moved to this group since the backup will be empty, even if the backup has them in
+another group. Keep the backup, to copy them back (docs/groups.md#a-lost-group)."""
+
 
 @click.command("restore", help=_HELP, short_help="Make a member of a new cluster from FILE.")
 @click.argument("file", metavar="FILE", type=FILE)
@@ -82,7 +86,9 @@ def command(
                 f"{cluster} --group {group} --groups ... --groups-secret-file ...\n"
                 + about_the_wait(new, is_group=True)
             )
-            if not alone and (lack := bundle.describe_lack(bundle.manifest_of(file))):
+            if alone:
+                click.echo(_ABOUT_ALONE)
+            elif lack := bundle.describe_lack(bundle.manifest_of(file)):
                 click.echo(f"warning: {lack}. {bundle.LACK_REMEDY}", err=True)
             _warn(head)
             return

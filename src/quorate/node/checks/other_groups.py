@@ -20,11 +20,17 @@ from quorate.errors import QuorateError
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import parse_addresses
 from quorate.protocol.directory import NOWHERE, Directory, from_settings
+from quorate.protocol.shards import ROOT_GROUP
+from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.service.controls import OtherGroup
 
 _ASK_SECONDS: Final = 2.0
 _FURTHER_SECONDS: Final = 0.1
 _ANSWER_BYTES_MAX: Final = 1 << 20
+_ONLY_ROOT: Final = (
+    "--empty-data lost is only for group 1 at feature level 3, and needs the addresses of another "
+    "group in --groups (docs/groups.md#a-lost-group)"
+)
 _NAMESPACE: Final = re.compile(rb"\nquorate.groups.namespace=((?:[0-9a-f]{2})+)\n")
 _FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.last=(\d{1,3})")
 
@@ -32,6 +38,11 @@ _FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.la
 async def why_not_founded_anew(settings: NodeSettings) -> str:
     """The reason why this node must not found its group; empty if none is known."""
     number, count = settings.group or 0, len(settings.groups or ())
+    if settings.empty_data == "lost":
+        # It is then in doubt until the other groups answer, and their maps keep it so.
+        names_others = any((settings.groups or ())[1:])
+        can_doubt = settings.feature_level_max >= LEVEL_WITH_RECONCILING
+        return "" if number == ROOT_GROUP and names_others and can_doubt else _ONLY_ROOT
     asking = _ask_others(settings, from_settings(settings.groups or ()))
     for address, (_, last_group, version) in await asyncio.gather(*asking):
         if 0 < last_group < number <= count:

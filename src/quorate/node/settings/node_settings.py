@@ -57,7 +57,7 @@ LOG_LEVELS = ("debug", "info", "warning", "error")
 LOG_FORMATS = ("text", "json")
 READS = ("local", "linearizable", "lease")
 JOIN_ROLES = ("voter", "learner", "witness")
-EMPTY_DATA = ("begin", "refuse")
+EMPTY_DATA = ("begin", "refuse", "lost")
 
 
 def _parse_drift_percent(text: str) -> int:
@@ -160,8 +160,9 @@ SETTINGS: tuple[Setting, ...] = (
         OneOf(*EMPTY_DATA),
         "begin",
         "WHAT",
-        "What to do if --data is empty: begin (found or join a cluster) or refuse (protects an "
-        "existing node against an unmounted volume).",
+        "What to do if --data is empty: begin (found or join a cluster), refuse (protects an "
+        "existing node against an unmounted volume), or lost (group 1 begins again, and serves "
+        "once `quorate groups remove 1 --lost` has given up its data).",
     ),
     Setting.duration(
         "tick", "2s", "Session timeouts are 2 to 20 ticks; up to 60s unless this is given."

@@ -62,7 +62,7 @@ def affected_shards(group: Group, new: ShardMap, date_ms: int) -> list[Loss]:
     texts: list[str] = []
     for top in sorted({ROOT, *old.placed, *new.placed}):
         if new.owner_of(top) == own and (is_emptied or old.owner_of(top) != own):
-            texts.append(f"{top.decode()}: its data is lost")
+            texts.append(f"{top.decode()}: its data is lost, with its ACLs")
         elif new.owner_of(top) == own and group.trust.doubt:
             texts.append(f"{top.decode()}: the latest writes in group {own} may be lost")
     for path in sorted({*old.spread, *new.spread}):

@@ -17,6 +17,7 @@ from quorate.protocol.shards import ROOT_GROUP
 VETO_MS: Final = 15_000
 """Within this time, a supervisor has completed a reconciliation if it reaches all groups."""
 
+_ROOT_REMEDY: Final = "restore it or start it with --empty-data lost, and publish new addresses"
 _TRIES: Final = 5
 _PAUSE_MS: Final = 500
 
@@ -34,7 +35,8 @@ def stakes_of(context: Context, groups: Collection[int]) -> Procedure[list[str]]
         request = messages.pending()
         request.due_ms = context.now_ms + reconciling.STEP_MS
         pending = yield from ask(group, Role.CHECK, request)
-        if count := sum(each.txn.home in groups for each in pending.transactions):
+        # The pledges of a restore have no session.
+        if count := sum(it.txn.home in groups for it in pending.transactions if it.txn.session):
             lines.append(f"the outcomes of transactions that are open in group {group} ({count})")
     if not any(map(is_sound, reports.values())):
         lines.append("whatever was moved there lately: no group that answers has a current map")
@@ -118,7 +120,7 @@ def _survivors(context: Context, lost: list[int]) -> Procedure[Reports]:
     reports = reports_in(answers)
     for group in witness_in(reports).details.shards.groups if reports else [ROOT_GROUP]:
         if group not in reports and group not in lost:
-            remedy = "restore it, or start it empty" if group == ROOT_GROUP else "name it too"
+            remedy = _ROOT_REMEDY if group == ROOT_GROUP else "name it too"
             raise Conflict(
                 f"group {group} does not answer, and all groups that stay must. If it is lost, "
                 f"{remedy} (docs/groups.md#a-lost-group)"
