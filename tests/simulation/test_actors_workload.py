@@ -45,6 +45,7 @@ def test_a_call_whose_reply_is_lost_gets_its_saved_answer():
     assert (found["repeats"], found["commands"]) == (1, 1)
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize("workload", ["actors", "actors-in-groups"])
 @pytest.mark.parametrize("seed", range(10))

@@ -85,6 +85,7 @@ def test_two_machines_that_take_each_others_address_are_told_apart():
     assert outcome.elections <= 3
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("knowing", [1, 2, 3])

@@ -176,6 +176,7 @@ async def test_a_follower_that_is_too_slow_does_not_fill_its_leader(cluster):
         await until(lambda: scene.lag(scene.late) == 0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("event", ["death", "full disk", "transfer"])
 @in_virtual_time(nodes=3, replica=SMALL)
 async def test_the_log_is_dropped_without_waiting_for_the_next_snapshot(cluster, event):

@@ -49,6 +49,7 @@ def test_a_member_that_joined_and_whose_volume_is_missing_stays_out():
     assert run.cluster.hosts[4].alive
 
 
+@pytest.mark.long
 @catches("links-to-old-copies")
 def test_an_old_copy_is_refused_although_all_others_were_started_again():
     """The log knows newer starts of it."""

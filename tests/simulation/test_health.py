@@ -122,6 +122,7 @@ async def damage(cluster, node):
     return await need_snapshot(cluster, node, lambda: cluster.groups[1].rot(node.number, "wal"))
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "condition"),
@@ -175,6 +176,7 @@ def turns_clients_away_from_all(patches):
     patches.put(health, "is_ready", lambda **_: False)
 
 
+@pytest.mark.sampled
 @catches(turns_clients_away_from_all)
 @pytest.mark.parametrize("full", [2, 3])
 @in_virtual_time(nodes=3, replica=REPORTING)

@@ -34,6 +34,7 @@ def test_a_wrong_clock_or_a_deleted_record_costs_no_occurrence(fault):
     assert (found["runs"], found["missed"]) == (10, 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(10))
 def test_random_runs_pass(seed):
     """With or without faults of the cluster, the job runs and every property holds."""

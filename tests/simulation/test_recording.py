@@ -48,6 +48,7 @@ def simulate(tmp_path, monkeypatch):
     return simulate
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize(
     "options",

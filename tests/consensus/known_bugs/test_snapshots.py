@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Propose, Received
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
@@ -202,6 +204,7 @@ def does_not_know_the_term_of_its_snapshot(patches: Patches) -> None:
     patches.put_item(engine._ON_MESSAGE, Append, reject)
 
 
+@pytest.mark.long
 @catches(does_not_know_the_term_of_its_snapshot)
 def test_kb_49_an_old_leader_with_only_unreplicated_entries_behind_its_snapshot_syncs() -> None:
     """The entry before its own tail is in its snapshot; the new leader still finds the place."""

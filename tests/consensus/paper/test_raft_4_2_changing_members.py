@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
@@ -138,6 +140,7 @@ def promotes_after_any_round(patches: Patches) -> None:
     patches.put(membership, "_check_catch_up", generous)
 
 
+@pytest.mark.long
 @catches(promotes_after_any_round)
 def test_4_2_1_a_member_that_never_catches_up_is_given_up_after_ten_rounds() -> None:
     """Each round brings what was written in the one before; too slow is too slow."""
@@ -280,6 +283,7 @@ def refuses_nobody_for_a_live_leader(patches: Patches) -> None:
     patches.put(election, "start_pre_vote", lambda state: election.campaign(state, forced=False))
 
 
+@pytest.mark.long
 @catches(refuses_nobody_for_a_live_leader)
 def test_ra_9_a_removed_server_does_not_disrupt() -> None:
     """It campaigns for a while, and nobody's term or leader changes because of it."""
@@ -344,6 +348,7 @@ def test_4_2_3_a_notice_of_an_older_removal_changes_nothing() -> None:
 # ---- several at once, and everything -------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_ra_5_three_of_three_are_replaced_one_at_a_time_while_writes_go_on() -> None:
     """Joint consensus, one replacement after the other; every write is applied everywhere."""
     cluster = elected()

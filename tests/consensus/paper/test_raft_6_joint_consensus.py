@@ -137,6 +137,7 @@ def test_6_a_read_needs_both_majorities() -> None:
     assert "r" in cluster.reads_done
 
 
+@pytest.mark.long
 @catches("forgets-its-predecessors-change")
 def test_6_everybody_restarts_in_the_joint_state_and_it_is_completed() -> None:
     """§4.3: what the disks hold is enough to go on."""

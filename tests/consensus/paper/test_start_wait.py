@@ -55,6 +55,7 @@ def greets_only_as_leader(patches):
     patches.put(forgetting, "greet", lambda state, node: state.leading and greet(state, node))
 
 
+@pytest.mark.long
 @catches("takes-part-at-once", "waits-without-listening", greets_only_as_leader)
 def test_a_reverted_node_elects_nobody_with_a_removed_node():
     """The current members dial it late, are unknown to it, and have no leader."""
@@ -204,6 +205,7 @@ def test_a_member_with_another_configuration_does_not_end_the_wait():
     assert waits(cluster, 2)
 
 
+@pytest.mark.long
 @catches(ignores_the_setup, "takes-part-at-once")
 def test_a_lease_promise_outlives_a_restart_without_leases():
     """The other follower has no leases any more either, and would win with that vote."""

@@ -195,6 +195,7 @@ class Exporter:
         stage().note("tasks", asyncio.create_task(work(quorate.this_call())))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("calls", "order", "fences"),
     [

@@ -93,6 +93,7 @@ async def test_beyond_active_max_the_least_recently_used_end(on):
     assert len(worker.core.active) <= 2
 
 
+@pytest.mark.long
 @staged
 async def test_idle_activations_keep_no_run_and_no_read(on):
     """Nor do they leave these in cycles: garbage collection is much of a busy worker's time."""
@@ -142,6 +143,7 @@ async def test_a_failed_aenter_fails_the_call_and_the_next_tries_again(on):
     assert (await meter.add(1), on.notes["life"]) == (1, ["+a", "+a"])
 
 
+@pytest.mark.long
 @staged
 async def test_gr_6_workers_get_equal_shares_and_keys_spread_evenly(on):
     """Of 64 partitions, as workers join and leave; the callers meanwhile see no error."""

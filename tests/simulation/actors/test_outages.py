@@ -54,6 +54,7 @@ async def test_a_late_refusal_is_logged_and_raised_by_wait(on, caplog):
     assert "not the znode of a class" in error.message
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "is_saving", "seconds"),
     [("stop", False, 3), ("pause", False, 3), ("stop", True, 5), ("pause", True, 10)],
@@ -71,6 +72,7 @@ async def test_a_worker_stops_promptly_in_an_outage(on, fault, is_saving, second
     assert await call == 2
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("fault", ["stop", "pause"])
 @pytest.mark.parametrize("members_group", [1, 2])
 @staged_in_two_groups
@@ -90,6 +92,7 @@ async def test_with_a_group_down_a_worker_serves_the_others(on, members_group, f
     await until(lambda: [len(each.core.partitions) for each in workers] == [4, 4])
 
 
+@pytest.mark.long
 @staged_in_two_groups
 async def test_a_new_class_is_served_while_a_group_is_down(on):
     """Its partitions are spread when the group is back."""

@@ -183,6 +183,7 @@ async def test_a_deletion_whose_answer_is_lost_does_not_run_again(on, is_late, m
     assert (await is_gone(on, "a"), len(on.notes["close"])) == (True, 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(30))
 @staged
 async def test_deletions_under_faults_keep_the_sum_and_leave_nothing(on, seed):

@@ -115,6 +115,7 @@ def sees_no_alias(patches):
     patches.put(LiveObject, "_leads_to", lambda *_, **__: False)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("cls", [Entered, Closure, Constructed, Sorted, Weak, Lazy, Cached])
 @catches(sees_no_alias)
 @staged

@@ -26,6 +26,7 @@ class Trial:
         stage().note("tick")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("days", [40, -40])
 @pytest.mark.parametrize("jumps", [False, True])
 @staged_in_two_groups

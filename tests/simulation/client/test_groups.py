@@ -34,6 +34,7 @@ async def lay_out(cluster):
     return hosts
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", SCENARIOS)
 @in_virtual_time(groups=3, objects=(register(Counter), register(Queue)))
 async def test_the_asyncio_client_does_what_the_blocking_one_does(cluster, name):

@@ -222,6 +222,7 @@ async def test_a_command_is_put_off_only_until_a_timeout(cluster, client, timeou
     assert await diary.read() == [0]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("command_at", [-5, 20], ids=["first try", "later try"])
 @in_virtual_time(objects=CLASSES)
 async def test_a_query_has_one_request_timeout_for_all_tries(cluster, client, command_at):

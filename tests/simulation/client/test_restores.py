@@ -71,6 +71,7 @@ def now():
     return asyncio.get_running_loop().time()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("level", [0, 1, 2, 3])
 @pytest.mark.parametrize("way", ["restore", "recover"])
 def test_no_lock_is_granted_while_an_old_holder_is_sure(level, way):
@@ -195,6 +196,7 @@ def keeps_old_sessions(patches):
     patches.put(RestoreGap, "end_old_sessions", lambda _self: None)
 
 
+@pytest.mark.long
 @catches(keeps_old_sessions)
 @restored(nodes=3)
 async def test_no_old_hold_outlasts_the_wait(cluster):
@@ -264,6 +266,7 @@ async def test_a_cache_is_read_at_once_and_written_after_the_old_copies(cluster,
     await copy.close()
 
 
+@pytest.mark.long
 @catches("runs-the-occurrences-of-the-gap")
 @restored(limit_seconds=200)
 async def test_a_job_does_not_run_the_occurrences_of_the_gap(cluster, ann):
@@ -354,6 +357,7 @@ def keeps_its_own_floor(patches):
     patches.put(RestoreWait, "agree_on_floor", lambda *_: None)
 
 
+@pytest.mark.long
 @catches(keeps_its_own_floor)
 @restored(nodes=3, objects=SHIPPED, replica={"level_offered": 1})
 async def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(cluster, ann):

@@ -69,6 +69,7 @@ async def test_a_recursive_delete_gives_up_if_children_keep_coming(cluster, refu
             await deleting
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "code", "error"),
     [

@@ -108,6 +108,7 @@ async def test_each_parked_call_has_its_own_time(ann, bob):
     await asyncio.gather(bob.object("/gate", Gate).note(19), *waiting)
 
 
+@pytest.mark.long
 @in_virtual_time(objects=CLASSES, nodes=3)
 async def test_a_command_waits_for_one_of_the_parked_calls_that_hang_when_it_wakes_them(ann, bob):
     """The others fail after it, one by one."""

@@ -52,6 +52,7 @@ def runs_a_bad_call_again(patches):
     original = patches.put(RunnerSchedule, "_blame", forgetting)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("groups", [1, pytest.param(2, marks=pytest.mark.long)])
 def test_a_call_that_hangs_or_crashes_fails_alone(groups):
     """The calls around it in the same work happen once, and its own client keeps its lock."""
@@ -103,6 +104,7 @@ def never_puts_off(patches):
     patches.put(RunnerSchedule, "_put_off", lambda *_: None)
 
 
+@pytest.mark.long
 @catches(never_puts_off)
 @in_virtual_time(objects=CLASSES)
 async def test_a_client_keeps_its_lock_and_its_order_behind_many_slow_calls(cluster):

@@ -52,6 +52,7 @@ def _fair_order(move: Move) -> tuple[int, int, int]:
 # ---- the adversary -----------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("seed", [1, 2])

@@ -154,6 +154,7 @@ def test_every_example_is_a_command_in_its_written_form():
 # ---- repeating and refusing ----------------------------------------------------------------------
 
 
+@pytest.mark.sampled
 @each_engine
 @pytest.mark.parametrize("seed", range(5))
 def test_no_commands_break_the_real_engine_and_they_repeat_the_run(engine, seed):

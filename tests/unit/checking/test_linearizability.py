@@ -62,6 +62,7 @@ def test_overlapping_operations_may_take_effect_in_any_order() -> None:
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("search", [AUTO, *sorted(SEARCHES)])
 def test_one_broken_object_decides_although_others_are_hard(search: str) -> None:
     """Each object is checked alone; a broken one is found behind one that takes too long."""
@@ -75,6 +76,7 @@ def test_one_broken_object_decides_although_others_are_hard(search: str) -> None
     assert verdict.partitions == 2
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("search", [AUTO, *sorted(SEARCHES)])
 def test_th_7_a_spent_budget_is_undecided_and_never_a_guess(search: str) -> None:
     """The objects that took too long are named; no more is visited than was allowed."""

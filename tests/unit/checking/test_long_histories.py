@@ -46,6 +46,7 @@ def check_until(history: History, deadline: int) -> tuple[Verdict, int]:
     return verdict, next(model.clock)
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize("is_stale", [False, True], ids=["correct", "stale at the end"])
 @pytest.mark.parametrize(("keys", "clients"), [(100, 20), (1, 5)])

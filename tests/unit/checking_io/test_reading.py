@@ -115,6 +115,7 @@ SEEDS = [
 ]
 
 
+@pytest.mark.long
 @settings(max_examples=300, deadline=None)
 @given(
     st.sampled_from(SEEDS),

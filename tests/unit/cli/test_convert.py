@@ -224,6 +224,7 @@ KEYS = [key.replace("*", "1") for row in COUNTERPARTS for key in row.keys.split(
 VALUES = st.sampled_from(["true", "1", "70000", "a:1:2", "a:1:2:observer;3", '"\n\x7f'])
 
 
+@pytest.mark.long
 @settings(deadline=None, derandomize=True)
 @given(st.dictionaries(st.sampled_from(KEYS) | st.text(), VALUES | st.text()))
 def test_any_input_gives_toml_or_a_usage_error(properties: dict[str, str]) -> None:

@@ -61,6 +61,7 @@ def test_a_first_run_by_hand_costs_at_most_one_hour(minute):
     assert len(set(line) - set(ran)) <= 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("hours", "by_hand_ms"), [(24, 0), (24, 2 * HOUR), (6, 0), (2, 0)])
 def test_daylight_saving_skips_no_run(hours, by_hand_ms):
     """A line in local time has one short and one long period in a year."""
@@ -71,6 +72,7 @@ def test_daylight_saving_skips_no_run(hours, by_hand_ms):
     assert runs(line, hours * HOUR, zone)[0] == line
 
 
+@pytest.mark.long
 def test_an_hourly_line_ignores_daylight_saving():
     """Cron starts it in the repeated hour too."""
     line = list(range(BEGIN, BEGIN + 365 * DAY, HOUR))

@@ -82,6 +82,7 @@ def test_an_async_statement_lasts_until_its_exit_was_awaited(is_interrupted):
     assert asyncio.run(main()) == ["awaited", "ended"][: 1 + is_interrupted]
 
 
+@pytest.mark.long
 def test_only_a_statement_is_watched():
     """Other callers may drop the method, or the whole stack, and still rely on the hold."""
     manager = Manager()
@@ -99,6 +100,7 @@ def test_only_a_statement_is_watched():
     assert inspect.iscoroutinefunction(Manager.__aexit__)
 
 
+@pytest.mark.long
 def test_the_collector_lets_a_generator_finish_under_its_hold():
     """It calls weak references back before it closes the generators of a cycle."""
     manager = Manager()

@@ -78,6 +78,7 @@ def new_peers(founders, nodes, source):
     }
 
 
+@pytest.mark.sampled
 @catches(ignores_callers, founds_at_once)
 @pytest.mark.parametrize("running", [(3,), (3, 5)])
 def test_restored_founders_listen_before_they_found(running):
@@ -161,6 +162,7 @@ def ignores_holds(patches):
     patches.put(_Founder, "_holding", lambda *_: [])
 
 
+@pytest.mark.sampled
 @catches(ignores_holds)
 @pytest.mark.parametrize("caller", [None, MEMBER], ids=["listens", "dialled"])
 def test_a_majority_does_not_found_past_a_founder_that_holds_back(caller):
@@ -176,6 +178,7 @@ def test_a_majority_does_not_found_past_a_founder_that_holds_back(caller):
     assert len(script.events) == bool(caller)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("callers", [(PEER,), (PEER, MEMBER), (MEMBER, PEER)])
 def test_an_empty_founder_holds_restored_ones_back_only_for_a_restored_cluster(callers):
     """It may have lost its disk before the disaster, and so was dialled by the old cluster."""

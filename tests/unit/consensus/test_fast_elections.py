@@ -59,6 +59,7 @@ def test_a_cold_start_waits_for_no_timeout(engine, size, first):
         assert is_led, f"seed {seed}:\n{cluster.describe()}"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("first", range(0, 250, 5))
 def test_a_failover_waits_for_no_timeout(engine, first):
     """With four survivors, a winner can be deposed by a node whose vote it did not need."""

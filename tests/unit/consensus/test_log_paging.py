@@ -79,6 +79,7 @@ def of_another_epoch(entries: list[Entry]) -> list[Entry]:
     return [replace(entry, epoch=entry.epoch + 1) for entry in entries]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "misread",
     [

@@ -54,6 +54,7 @@ def has_healed(cluster: RaftCluster, *nodes: int) -> bool:
     return all(each.applied[-1:] == ["last"] and not each.disk.doubted_index for each in found)
 
 
+@pytest.mark.long
 @catches("votes-as-if-nothing-was-cut", "counts-votes-in-doubt-fully")
 def test_a_damaged_write_is_not_voted_away():
     """Nodes 2 and 3 lack it and wait, whichever campaigns, until node 1 brings it back."""
@@ -75,6 +76,7 @@ def test_a_log_that_covers_the_cut_needs_no_third_node():
     assert has_healed(cluster, 1, 2)
 
 
+@pytest.mark.long
 @catches("waits-for-ever-after-torn-writes")
 def test_torn_writes_on_all_nodes_heal_once_all_are_back():
     """No log covers any cut; the best one wins when all have answered."""
@@ -94,6 +96,7 @@ def test_a_single_node_heals():
     assert has_healed(cluster, 1)
 
 
+@pytest.mark.long
 def test_a_majority_without_doubt_elects_alone():
     """Three of five suffice, with one torn and one away."""
     cluster = stopped(5)
@@ -102,6 +105,7 @@ def test_a_majority_without_doubt_elects_alone():
     assert has_healed(cluster, 1, 2, 3, 4)
 
 
+@pytest.mark.long
 def test_a_voter_under_repair_counts_as_having_answered():
     """Otherwise it would wait for a leader, and the torn node for its vote."""
     cluster = stopped()
@@ -115,6 +119,7 @@ def ends_a_doubt_on_hearing_a_leader(patches: Patches) -> None:
     patches.put(doubt, "on_tick", lambda state: state.leader and state.settle_doubt())
 
 
+@pytest.mark.long
 @catches(ends_a_doubt_on_hearing_a_leader)
 def test_the_doubt_lasts_until_the_leaders_log_is_on_disk():
     """Knowing a leader is not having its entries."""
@@ -151,6 +156,7 @@ def counts_a_better_log_under_repair_as_consent(patches) -> None:
     patches.put(StudyEngine, "_on_abstain", lambda it, node, _: abstain(it, node, Abstain(0, 0)))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("engine", ["raft", "paxos", "zab"])
 @catches(counts_a_better_log_under_repair_as_consent)
 def test_nobody_is_elected_past_the_only_copy_on_a_node_under_repair(engine) -> None:
@@ -235,6 +241,7 @@ def asks_only_the_voters_that_it_knows(patches) -> None:
     patches.put(doubt, "have_all_answered", lambda state, _: state.configuration.voters == (1,))
 
 
+@pytest.mark.long
 @catches(asks_only_the_voters_that_it_knows)
 def test_a_single_node_that_has_cut_its_growth_does_not_lead_alone() -> None:
     """The others have gone on without it, so there would be two leaders."""
@@ -257,6 +264,7 @@ def waits_for_those_that_cannot_lead(patches) -> None:
     patches.put(doubt, "is_bystander", lambda _state: False)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("joiners", ["empty", "ahead"])
 @catches(waits_for_those_that_cannot_lead)
 def test_a_single_node_that_is_torn_while_it_grows_heals(joiners) -> None:

@@ -74,6 +74,7 @@ def test_what_was_lost_and_compacted_comes_back_as_a_snapshot():
     assert cluster.nodes[3].applied == cluster.nodes[1].applied
 
 
+@pytest.mark.long
 def test_it_neither_votes_nor_campaigns_until_then():
     """Its old vote and log would matter; so without a leader nothing happens, for however long."""
     cluster = led_by_1()

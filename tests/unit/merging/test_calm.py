@@ -179,6 +179,7 @@ def random_program(rng):
     return "\n ".join(lines)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("programs", [25, pytest.param(500, marks=pytest.mark.long)])
 @catches(analysis_misses_a_negation)
 def test_bl_5_whatever_diverges_in_a_random_program_is_labelled_divergent(load, programs):

@@ -88,6 +88,7 @@ def test_loading_leaves_the_collector_as_it_was() -> None:
     assert not gc.isenabled()
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize("library", ["asyncio", "uvloop"])
 def test_a_connection_that_ends_leaves_no_cycle(library: str) -> None:

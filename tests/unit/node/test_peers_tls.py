@@ -171,6 +171,7 @@ def test_a_plain_node_does_not_link_to_one_that_requires_tls(
     run(story)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("mode_one", "mode_two"),
     [

@@ -399,6 +399,7 @@ def test_before_a_class_is_active_a_call_changes_nothing_at_all() -> None:
     assert tree.digest() == before
 
 
+@pytest.mark.long
 def test_damaged_requests_are_answered_alike_by_all_replicas() -> None:
     """None raises out of the tree."""
     replicas, rng = Replicas(Stock), random.Random(2)

@@ -126,6 +126,7 @@ def test_a_command_that_changes_nothing_tries_no_parked_call(work: Counter[str])
     assert work == {"command": 1}
 
 
+@pytest.mark.long
 @catches(mutant("forgets-rests-at-a-restore"))
 def test_a_method_that_ran_out_of_steps_rests_while_others_run() -> None:
     """On every replica alike, also after a restore; queries have their own account."""
@@ -173,6 +174,7 @@ def test_a_call_pays_for_the_object_that_is_made_for_it(name: str) -> None:
     assert isinstance(replicas.call(name), Later)
 
 
+@pytest.mark.long
 def test_the_calls_that_a_command_wakes_share_its_budget() -> None:
     """The one that meets the end is withdrawn, and a timer serves the rest."""
     replicas = Replicas(Greedy)

@@ -185,6 +185,7 @@ def test_a_restarted_node_hears_the_time_before_it_leads():
     assert 0 <= nodes.time_ms - time_ms <= ASK_EVERY_MS + 2 * STEP_MS
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(8))
 def test_while_a_majority_is_right_the_date_is(seed):
     """Half an hour of wrong clocks, drifting oscillators, changing leaders and restarts."""

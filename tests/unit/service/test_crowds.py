@@ -112,6 +112,7 @@ def test_large_values_fill_the_way(make_cluster, frames):
     assert all(len(client.replies()) == 8 for client in clients[1:])
 
 
+@pytest.mark.long
 def test_an_identity_keeps_its_place_among_writes(crowd, frames):
     """``auth`` between writes of a greedy client is answered between them."""
     cluster, _meek, greedy = crowd

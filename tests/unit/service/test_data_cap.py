@@ -234,6 +234,7 @@ def test_a_job_has_a_reserve_beyond_that_of_locks():
     assert trio.send(record, wire.set_data(b"/job", bytes(2_000))) == [0, FULL]
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize("flags", [0, 1])
 def test_the_count_covers_the_memory_that_znodes_take(flags):

@@ -209,6 +209,7 @@ def test_the_rate_is_bounded():
         assert admitted == wanted
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(10))
 def test_malformed_packets_raise_nothing(site, seed):
     """Each gets silence or a valid reply with its id."""

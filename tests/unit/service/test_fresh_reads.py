@@ -141,6 +141,7 @@ REQUESTS = st.lists(st.sampled_from(["get", "set", "sync", "ping", "bad"]), max_
 EVENTS = st.lists(st.sampled_from(["gather", "commit", "release", "flush"]), max_size=60)
 
 
+@pytest.mark.long
 @given(REQUESTS, EVENTS, st.integers(1, 40))
 @settings(max_examples=150, deadline=None)
 def test_zk_3_any_pipeline_is_answered_in_order_with_what_was_written_before(

@@ -113,6 +113,7 @@ def test_arguments_follow_annotations(name):
         assert format_call(interface_of(Shop).methods[name], arguments(call)) == call
 
 
+@pytest.mark.long
 def test_parameters_of_every_kind_get_arguments():
     """Also ``*names`` and ``**more``."""
     calls = [arguments(call.encode()) for call in drawn(Shop, Shop.rest)]

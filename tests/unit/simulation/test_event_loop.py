@@ -68,6 +68,7 @@ def test_after_a_pause_input_comes_before_or_after_the_timers(world, loop):
     assert orders == {("timer", "a", "b"), ("a", "b", "timer")}
 
 
+@pytest.mark.long
 def test_a_killed_loop_runs_no_finally_clause_until_the_run_is_over(world, loop):
     """Not even for a task that only the loop refers to, when the garbage collector runs."""
     calls = []
@@ -90,6 +91,7 @@ def test_a_killed_loop_runs_no_finally_clause_until_the_run_is_over(world, loop)
     assert calls == ["finally"]
 
 
+@pytest.mark.long
 def test_closing_ends_every_task_without_a_warning(world, loop, caplog):
     """Also one that has not begun, and one whose cleanup awaits, starts a task and raises."""
 

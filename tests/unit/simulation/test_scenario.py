@@ -156,6 +156,7 @@ def test_every_plot_says_what_it_tells():
         assert len(claim(name)) < 100
 
 
+@pytest.mark.long
 def test_every_action_is_drawn_and_has_a_usage():
     """Nothing in the vocabulary is dead: each action occurs in some plan."""
     seen = {action.name for seed in range(150) for action in drawn(seed).actions}

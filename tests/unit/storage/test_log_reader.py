@@ -17,6 +17,7 @@ def entry(index: int, epoch: int) -> Entry:
     return Entry(index, epoch, 1, b"%d of %d" % (index, epoch) * 3)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("mark_bytes", [0, 150, 64 << 10])
 @pytest.mark.parametrize("seed", range(6))
 def test_what_is_read_back_is_the_log_as_it_is_or_nothing(seed, mark_bytes, monkeypatch):

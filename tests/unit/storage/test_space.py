@@ -54,6 +54,7 @@ def entries(node: Node, count: int, size: int) -> Persist:
     )
 
 
+@pytest.mark.long
 @pytest.mark.sampled
 @pytest.mark.parametrize("size", [0, 1, 100, 3_000, 5_000])
 @pytest.mark.parametrize("count", [1, 2, 9])

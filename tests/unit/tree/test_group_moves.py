@@ -137,6 +137,7 @@ def test_snapshot_files_that_run_through_a_move_stay_exact(space: Namespace) -> 
             assert copy.digest() == digest
 
 
+@pytest.mark.long
 def test_strays_are_in_no_answer(space: Namespace) -> None:
     """At no step of spreading a full path: not in reads, listings, counts or its Stat."""
     space.clients[1].do(wire.create(b"/p/ttl", flags=5, ttl_ms=1), reshard(b"/p", SPREAD))
@@ -248,6 +249,7 @@ def test_an_object_moves_with_its_state_and_its_parked_call(space: Namespace) ->
     target.do(call(b"/p/o", "grow", 1))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("target_ms", [1_000, 900_000])
 @pytest.mark.parametrize("is_set", [False, True])
 def test_an_object_takes_its_clock_along(space: Namespace, target_ms: int, is_set: bool) -> None:

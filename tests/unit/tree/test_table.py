@@ -152,6 +152,7 @@ def small_slices(monkeypatch):
     monkeypatch.setattr(path_index, "BUCKET_ENTRIES_MAX", 9)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("small_slices")
 @pytest.mark.parametrize("seed", range(20))
 def test_a_paged_tree_equals_a_plain_one(seed):
