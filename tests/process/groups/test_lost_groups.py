@@ -278,3 +278,13 @@ def test_a_first_group_that_is_restored_alone_waits_for_groups_that_it_never_kne
         wait_doubt(first, "recovered")
         groups.start()
         assert "later" in operate(groups, "shell", "get", "/b")
+
+
+def test_a_first_group_that_had_all_data_is_not_started_as_lost(tmp_path):
+    """It would serve at once, since no other map shows that it is behind."""
+    with Groups(tmp_path, kind=Cluster) as groups:
+        groups.start()
+        wipe(first := groups[1].nodes[1])
+        first.options += ["--empty-data", "lost"]
+        first.start()
+        assert (first.process.wait(PATIENCE), "nothing to write off" in first.log) == (5, True)

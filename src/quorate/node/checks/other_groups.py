@@ -38,13 +38,11 @@ _FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.la
 async def why_not_founded_anew(settings: NodeSettings) -> str:
     """The reason why this node must not found its group; empty if none is known."""
     number, count = settings.group or 0, len(settings.groups or ())
-    if settings.empty_data == "lost":
-        # It is then in doubt until the other groups answer, and their maps keep it so.
-        names_others = any((settings.groups or ())[1:])
-        can_doubt = settings.feature_level_max >= LEVEL_WITH_RECONCILING
-        return "" if number == ROOT_GROUP and names_others and can_doubt else _ONLY_ROOT
     asking = _ask_others(settings, from_settings(settings.groups or ()))
-    for address, (_, last_group, version) in await asyncio.gather(*asking):
+    answers = await asyncio.gather(*asking)
+    if settings.empty_data == "lost":
+        return _why_not_lost(settings, [each for _, each in answers if each.last_group])
+    for address, (_, last_group, version) in answers:
         if 0 < last_group < number <= count:
             return (
                 f"--groups makes group {number} one of the first groups, but {address} was founded "
@@ -59,6 +57,19 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
                 "it or write it off (docs/groups.md#a-lost-group). A new group needs a number "
                 f"above {last_group}"
             )
+    return ""
+
+
+def _why_not_lost(settings: NodeSettings, heard: list[OtherGroup]) -> str:
+    """It will be in doubt until the other groups answer, and only a changed map keeps it so."""
+    can_doubt = settings.feature_level_max >= LEVEL_WITH_RECONCILING
+    if settings.group != ROOT_GROUP or not any((settings.groups or ())[1:]) or not can_doubt:
+        return _ONLY_ROOT
+    if heard and not any(each.map_version for each in heard):
+        return (
+            "the shard map has never changed, so group 1 had all data, and there is nothing to "
+            "write off. Wait for session_timeout_max, then start it without --empty-data lost"
+        )
     return ""
 
 
