@@ -11,6 +11,7 @@ A supervisor's. ``export`` and ``strays`` are reads, and only one node can conti
     note       long number | progress                       -> nothing
     export     move | long position | int bytes | id seal   -> slice
     stage      move | int piece | buffer bytes              -> string refusal | boolean open
+                                                               | at level 3, for OPEN: true
     strays     long position | int bytes                    -> sweep
     sweep      sweep                                        -> nothing
     hand over  move | long map version | buffer top            a part of prepare and decide
@@ -216,6 +217,20 @@ def encode_slice(each: Slice) -> bytes:
     head = encode_buffer(each.refusal.encode()) + bytes([each.is_walked]) + INT.pack(each.changed)
     middle = bytes([each.is_final]) + LONG.pack(each.map_version) + encode_buffer(each.top)
     return head + middle + INT.pack(each.znodes) + encode_buffer(each.data)
+
+
+def restored_row(zxid: int) -> bytes:
+    """The first row of a slice's data after a reconciliation; it has no path."""
+    return encode_buffer(b"") + encode_buffer(LONG.pack(zxid)) + encode_buffer(b"")
+
+
+def split_restored(data: bytes) -> tuple[int, bytes]:
+    """The zxid in that row, or 0; and the data without the row."""
+    reader = Reader(data, 2 * LONG.size)
+    if not data.startswith(encode_buffer(b""), reader.at):
+        return 0, data
+    _, record, _ = reader.string(), reader.string(), reader.string()
+    return Reader(record).int64(), data[: 2 * LONG.size] + data[reader.at :]
 
 
 def read_slice(reader: Reader) -> Slice:

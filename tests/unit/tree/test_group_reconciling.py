@@ -291,3 +291,28 @@ def test_only_znodes_that_may_have_lost_writes_count_as_restored_wherever_they_m
     space.clients[3].do(reshard(b"/recovered", 2))
     space.mover(3).move(b"/recovered")
     assert space.of(2).trust.restored_below(0) > jump
+
+
+def test_a_reconciled_group_moves_paths_to_one_below_level_3():
+    """That one knows no row with a restored zxid."""
+    space = Space(3)
+    space.create(b"/a", b"/a/kept")
+    space.reconcile(lost=[3])
+    space.trees[2].state.level = 2
+    space.reshard(b"/a", 2)
+    assert not space.clients[2].get(b"/a/kept").error
+    assert space.trees[2].state.level == 2
+
+
+def test_an_accused_root_can_be_recovered_once_its_accuser_is_lost():
+    """Its volume is from before that group was added."""
+    space = Space(1)
+    saved = space.save(1)
+    space.begin_adding(2)
+    space.mount(1, saved)
+    body = INT.pack(Step.ACCUSE) + INT.pack(Doubt.BEHIND) + encode_rank((2, 1))
+    space.supervisors[1].do(wire.Part(OpCode.RECONCILE, body))
+    assert space.of(1).trust.groups_heard == 2
+    space.recover(1, space.save(1))
+    space.reconcile(lost=[2])
+    assert space.of(1).trust.doubt == Doubt.NONE

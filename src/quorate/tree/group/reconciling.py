@@ -95,7 +95,10 @@ def doubt_founding(state: State, group: Group) -> None:
 def doubt_recovery(group: Group) -> None:
     """It has lost its latest writes. Groups that are restored together have pledges instead."""
     if not awaits_others(group.ledger):
-        group.trust.doubt, group.trust.ballot = int(Doubt.RECOVERED), 0
+        trust = group.trust
+        heard = trust.groups_heard if trust.doubt == Doubt.RECOVERED else 0  # since its restore
+        trust.reset(Doubt.RECOVERED)
+        trust.groups_heard = heard
 
 
 def doubt_restore_alone(group: Group) -> None:

@@ -13,14 +13,14 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import Reader, encode_buffer
-from quorate.protocol.moves import CANCEL, LAST_PIECE, OPEN, Move, read_move
+from quorate.protocol.moves import CANCEL, LAST_PIECE, OPEN, Move, read_move, split_restored
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.tree.group import adoption, hand_over, strays
 from quorate.tree.group.group import Group, require_supervisor
 from quorate.tree.group.moves import Shard
-from quorate.tree.group.transfer_out import HEAD, NO_PATH, Immovable, describe_class
+from quorate.tree.group.transfer_out import HEAD, Immovable, describe_class
 from quorate.tree.paths import is_valid_name, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.restore import Damaged, read_znode
@@ -48,7 +48,8 @@ def stage(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
     if piece == OPEN:
         is_open = _open(state, group, txn, move, Reader(data).int64())
         strays.publish(state)
-        return True, encode_buffer(b"") + bytes([is_open])
+        takes_restored = b"\1" if state.level >= LEVEL_WITH_RECONCILING else b""
+        return True, encode_buffer(b"") + bytes([is_open]) + takes_restored
     shard = staged(group, move)
     moves.staged_ms = state.time_ms
     moves.pieces.append(data)
@@ -104,22 +105,14 @@ def is_fenced(group: Group, move: Move) -> bool:
     return move.number < group.moves.fences.get(move.source, 0)
 
 
-def _import_zxids(state: State, group: Group, txn: Transaction, zxid: int, reader: Reader) -> None:
-    """Go above the source's zxid, and take over what its znodes may have lost in a restore."""
-    trust, own_zxid = group.trust, txn.zxid
-    hand_over.raise_zxid(txn, zxid)
-    if state.level >= LEVEL_WITH_RECONCILING and reader.data.startswith(NO_PATH, reader.at):
-        _, record, _ = reader.string(), reader.string(), reader.string()
-        trust.restored_zxid = max(trust.restored_zxid or own_zxid, Reader(record).int64())
-    elif trust.restored_zxid:
-        trust.restored_zxid = max(trust.restored_zxid, zxid)
-
-
 def _import(state: State, group: Group, txn: Transaction, shard: Shard, data: bytes) -> None:
     zxid, time_ms = HEAD.unpack_from(data)
-    reader = Reader(data, HEAD.size)
-    _import_zxids(state, group, txn, zxid, reader)
+    if state.level >= LEVEL_WITH_RECONCILING:
+        restored_zxid, data = split_restored(data)
+        group.trust.take_in(txn.zxid, zxid, restored_zxid)
+    hand_over.raise_zxid(txn, zxid)
     _add_ancestors(state, group, txn, shard.top if shard.move.ranges else parent_of(shard.top))
+    reader = Reader(data, HEAD.size)
     while reader.at < len(data):
         path, record, more = reader.string(), reader.string(), reader.string()
         if not shard.has(path) or not is_valid_name(path[path.rfind(b"/") + 1 :]):

@@ -22,7 +22,7 @@ from quorate.objects.active import ActiveClass
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.protocol.groups import SPREAD, read_id
 from quorate.protocol.jute import LONG, Reader, encode_buffer
-from quorate.protocol.moves import Slice, encode_slice, read_move
+from quorate.protocol.moves import Slice, encode_slice, read_move, restored_row
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
 from quorate.tree.changes import ChangeListener
@@ -37,7 +37,6 @@ from quorate.tree.state import State
 from quorate.tree.znode import ObjectZnode, Stored, Znode, encode_record
 
 HEAD: Final = Struct(">qq")
-NO_PATH: Final = encode_buffer(b"")
 CHANGED_SPARE: Final = 1_000_000
 """With so many more changed paths than znodes the mover must be gone, and the notes are dropped."""
 
@@ -133,7 +132,7 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
     is_final = is_drained and seal in group.ledger.prepared and is_quiet(group, shard)
     head = HEAD.pack(state.zxid, max(state.time_ms, state.host.time_ms))
     if restored_zxid := group.trust.restored_below(state.floor):
-        head += NO_PATH + encode_buffer(LONG.pack(restored_zxid)) + encode_buffer(b"")
+        head += restored_row(restored_zxid)
     top = hand_over.encode_top(state, move.path)
     status = (copying.is_walked, len(copying.changed), is_final, group.shards.version)
     return encode_slice(Slice("", *status, top, len(rows), head + b"".join(rows)))

@@ -44,6 +44,11 @@ class Trust:
         """
         return self.restored_zxid and max(self.restored_zxid, floor)
 
+    def take_in(self, own_zxid: int, source_zxid: int, source_below: int) -> None:
+        """Let ``restored_below`` cover the znodes that a move brings."""
+        if self.restored_zxid or source_below:
+            self.restored_zxid = max(self.restored_zxid or own_zxid, source_below or source_zxid)
+
     def note(self, losses: list[Loss]) -> None:
         """Add losses; one that is noted again gets the new date."""
         texts = {each.text for each in losses}

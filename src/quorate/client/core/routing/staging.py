@@ -48,6 +48,7 @@ class Staging:
         self.trip_ms = self.sent_ms = 0
         self._context, self._move, self._slice_bytes = context, move, slice_bytes
         self._window_bytes, self._used_bytes = slice_bytes, 0
+        self._takes_restored = False  # a target below feature level 3 does not
         self._under_way: deque[Signal] = deque()
         self._failure: QuorateError | Immovable | None = None
 
@@ -61,7 +62,7 @@ class Staging:
         self.sent_ms = sent_ms = self._context.now_ms
         request.due_ms = sent_ms + STEP_TIMEOUT_MS
         try:
-            refusal, is_open = yield from ask(target, Role.MAIN, request)
+            refusal, is_open, takes_restored = yield from ask(target, Role.MAIN, request)
         except QuotaExceeded:
             reason = f"group {target} has no room for it; raise its data_max, or choose another"
             raise Immovable(reason) from None
@@ -69,12 +70,13 @@ class Staging:
             raise Immovable(refusal)
         if not is_open:
             raise Conflict(f"group {target} is busy with another move")
+        self._takes_restored |= takes_restored
         took_ms = max(self._context.now_ms - sent_ms, 1)
         self.trip_ms = min(self.trip_ms or took_ms, took_ms)
 
     def add(self, found: Slice, timeout_ms: int) -> Procedure[None]:
         """Send a slice as soon as the window has room; wait so long for each answer until then."""
-        data = found.data
+        data = found.data if self._takes_restored else moves.split_restored(found.data)[1]
         size = max(self._context.request_bytes_max - _REQUEST_SPARE_BYTES, 64)
         for at in range(0, len(data), size):
             part, is_last = data[at : at + size], at + size >= len(data)
@@ -122,6 +124,6 @@ class Staging:
         answered.set()
 
 
-def _staged(frame: bytes, at: int) -> tuple[str, bool]:
+def _staged(frame: bytes, at: int) -> tuple[str, bool, bool]:
     reader = Reader(frame, at)
-    return reader.string().decode(errors="replace"), reader.boolean()
+    return reader.string().decode(errors="replace"), reader.boolean(), any(frame[reader.at :])
