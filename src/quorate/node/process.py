@@ -266,7 +266,7 @@ def _begin(
 
 
 def _why_no_new_group(settings: NodeSettings, owner: Owner) -> str:
-    if settings.group is None:
+    if settings.group is None and settings.empty_data != "lost":
         return ""
     from quorate.node.checks.other_groups import why_not_founded_anew  # noqa: PLC0415 - in groups
 

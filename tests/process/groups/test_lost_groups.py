@@ -9,10 +9,13 @@ from click.testing import CliRunner
 
 import quorate
 from quorate.cli import regroup
+from quorate.cli.dev_authority import DevAuthority
 from quorate.client.core.routing.siblings import Siblings
+from support.certificates import client_context
 from support.dying_client import die_before, place_accounts
 from support.groups import Groups
 from support.harness import HOST, PATIENCE, Cluster, run_quorate, wait_until
+from support.ports import free_ports
 
 pytestmark = pytest.mark.process
 
@@ -50,7 +53,8 @@ def wipe(node):
 
 
 def restore(groups, number, file, *more):
-    wipe(node := groups[number].nodes[1])
+    if (node := groups[number].nodes[1]).process:
+        wipe(node)
     member = ("--id", 1, "--cluster", groups[number].members, "--data", node.data)
     return operate(groups, "snapshot", "restore", file, "--group", number, *member, *more)
 
@@ -187,6 +191,26 @@ def test_a_group_is_restored_alone(groups, tmp_path, number):
         stranger.create(f"{other}/gained/mine")
 
 
+def test_a_path_that_moved_after_the_backup_is_copied_from_a_second_restore(groups, tmp_path):
+    """The import must not follow the addresses that were published before the backup."""
+    with quorate.connect_sync(groups.servers) as client:
+        client.create("/b/below", b"kept")
+        operate(groups, "groups", "address", 2, groups[2].servers)
+        save(groups, backup := tmp_path / "backup")
+        client.move("/b", group=1)
+        restore(groups, 1, backup, "--alone")
+        groups.start()
+        assert client.exists("/b/below") is None
+        with Groups(tmp_path / "second", options=SHORT_LEASES) as second:
+            second.secret_file.write_text(groups.secret)
+            for number in (1, 2):
+                restore(second, number, backup)
+            second.start()
+            ends = ("--from", f"{second.servers}/b", "--to", f"{groups.servers}/b")
+            operate(groups, "import", "--once", "--merge", *ends)
+        assert (client.get("/b").data, client.get("/b/below").data) == (b"old", b"kept")
+
+
 def test_a_backup_says_what_it_lacks_and_displaces_no_whole_one(groups, tmp_path):
     """It is restored together with the lost group from an earlier one, under a running client."""
     (folder := tmp_path / "backups").mkdir()
@@ -288,3 +312,43 @@ def test_a_first_group_that_had_all_data_is_not_started_as_lost(tmp_path):
         first.options += ["--empty-data", "lost"]
         first.start()
         assert (first.process.wait(PATIENCE), "nothing to write off" in first.log) == (5, True)
+        groups[2].kill_all()
+        first.start()
+        assert (first.process.wait(PATIENCE), "Start them first" in first.log) == (5, True)
+        first.options = ["--empty-data", "lost"]
+        first.start()
+        assert (first.process.wait(PATIENCE), "only for group 1" in first.log) == (5, True)
+
+
+def test_a_secured_first_group_of_three_goes_on_without_its_data(tmp_path):
+    """The flag may stay in its settings afterwards."""
+    authority = DevAuthority(tmp_path / "certs")
+    user = authority.client()
+    hosts = [f"{HOST}:{port}" for port in free_ports(6)]
+    first, second = ",".join(hosts[:3]), ",".join(hosts[3:])
+    with Groups(tmp_path, size=3, options=SHORT_LEASES, kind=Cluster) as groups:
+        certificates = [authority.node(number, HOST) for number in (1, 2, 3)] * 2
+        for node, host, own in zip(groups.nodes, hosts, certificates, strict=True):
+            node.options += ["--groups", f"{first};{second}", "--client-tls-listen", host]
+            node.options += ["--tls-cert", str(own.cert), "--tls-key", str(own.key)]
+            node.options += ["--tls-ca", str(authority.own.cert), "--client-tls", "mutual"]
+            node.options += ["--require-auth", "x509"]
+        groups.start()
+        with quorate.connect_sync(second, tls=client_context(authority, user)) as client:
+            place_accounts(client)
+            hold = client.lock("/a/lock").acquire()
+            for node in groups[1].nodes.values():
+                wipe(node)
+                node.options += ["--empty-data", "lost"]
+            for node in groups[1].nodes.values():
+                node.start()
+            for node in groups[1].nodes.values():
+                wait_doubt(node, "behind")
+            tls = ("--tls-ca", authority.own.cert, "--tls-cert", user.cert, "--tls-key", user.key)
+            operate(groups, "groups", "remove", 1, "--lost", "--force", "--servers", second, *tls)
+            assert not hold.is_sure
+            assert (client.exists("/a"), client.get("/b").data) == (None, b"old")
+            assert client.lock("/a/lock").acquire().fence > hold.fence
+            groups[1].kill_all()
+            groups.start()
+            assert client.exists("/a")

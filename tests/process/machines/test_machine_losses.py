@@ -181,6 +181,27 @@ def test_the_first_group_goes_on_without_its_data(tmp_path):
         assert read(machines, 2) == [b"old"]
 
 
+def test_an_offer_that_would_use_up_the_ids_is_not_taken(tmp_path):
+    """Every later replica of the group needs a higher id."""
+    with Machines(tmp_path, 1, 2, "--replicas", "1", "--rebuild-after", "5s") as machines:
+        started(machines)
+        machines.kill("m1")
+        survivor = shutil.move(*(tmp_path / "m1").glob("group-2-*"), tmp_path / "survivor")
+        offer(
+            machines, "m1", 2, 2**31 - 1, "cluster", "recover", survivor, "--force", "--yes", "--to"
+        )
+        machines.start()
+        wait_until(lambda: "with an ID up to" in machines.log("m1"), PATIENCE, "the refusal")
+
+
+def test_a_machine_is_not_started_as_lost(tmp_path):
+    """It would found new groups, which serve at once."""
+    with Machines(tmp_path, 1, 2, "--replicas", "1") as machines:
+        machines.environ["QUORATE_EMPTY_DATA"] = "lost"
+        machines.start()
+        wait_until(lambda: "their own steps" in machines.log("m1"), PATIENCE, "the refusal")
+
+
 @pytest.mark.parametrize("number", [1, 2])
 def test_a_restore_without_alone_is_not_ready_and_can_be_repeated(tmp_path, number):
     """That group has a leader, but serves no client. The other group keeps its data."""

@@ -65,7 +65,13 @@ def _why_not_lost(settings: NodeSettings, heard: list[OtherGroup]) -> str:
     can_doubt = settings.feature_level_max >= LEVEL_WITH_RECONCILING
     if settings.group != ROOT_GROUP or not any((settings.groups or ())[1:]) or not can_doubt:
         return _ONLY_ROOT
-    if heard and not any(each.map_version for each in heard):
+    if not heard:
+        return (
+            "--empty-data lost needs an answer from another group in --groups, and none came. "
+            "Start them first. If they run, check their addresses, this node's TLS settings, and "
+            "that their four_letter_words include envi"
+        )
+    if not any(each.map_version for each in heard):
         return (
             "the shard map has never changed, so group 1 had all data, and there is nothing to "
             "write off. Wait for session_timeout_max, then start it without --empty-data lost"

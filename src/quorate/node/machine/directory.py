@@ -67,6 +67,11 @@ class MachineDirectory:
             )
         if _IDENTITY not in names and settings.values.get("empty_data") == "refuse":
             raise WrongDirectory(f"{path} is empty, and empty_data is refuse: is its disk mounted?")
+        if _IDENTITY not in names and settings.values.get("empty_data") == "lost":
+            raise WrongDirectory(
+                "empty_data = lost is for `quorate serve`; machines have their own steps "
+                "(docs/machines.md#a-lost-group)"
+            )
         self._disk = RealDisk(path)
         self._reserve_bytes: int = settings.values["disk_reserve_bytes"]
         self._gauge = SpaceGauge(self._reserve_bytes)
