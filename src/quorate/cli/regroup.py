@@ -34,7 +34,7 @@ from quorate.node.settings.group_settings import GroupsSecret
 from quorate.printable import printable
 from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
 from quorate.protocol.moves import Progress, outcome_of
-from quorate.protocol.reconciling import Doubt, loss_fields
+from quorate.protocol.reconciling import lacks_data, loss_fields
 from quorate.protocol.shards import RANGES, ROOT_GROUP
 
 SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
@@ -403,10 +403,8 @@ def address(
         raise Refused(f"the nodes at {addresses} are of group {found}, not of group {group}")
     ours, groups = _supervise(_Meter(), roster.own_map, servers, secret, tls)
     theirs, _ = _supervise(_Meter(), reconciling.own_report, addresses, secret, tls)
-    # Another cluster would confirm commits that it never had. A member of an earlier release does
-    # not tell which change it has prepared, and can be one behind.
-    is_behind = theirs.reach[1] < max(ours.version - theirs.is_released, 0)
-    is_empty = group in ours.groups and is_behind and theirs.doubt != Doubt.RECOVERED
+    # Another cluster would confirm commits that it never had.
+    is_empty = group in ours.groups and lacks_data(theirs, ours)
     if is_empty:
         if group != ROOT_GROUP or not theirs.doubt:
             raise Refused(

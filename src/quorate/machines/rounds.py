@@ -28,6 +28,7 @@ from quorate.machines.records import (
     PLAN,
     REQUESTS,
     TOP,
+    Lead,
     Plan,
     Report,
     Stage,
@@ -216,7 +217,11 @@ class Rounds:
     def _lay_out(self) -> Procedure[None]:
         """Any founder stores the first plan. A later one is missing only in another root."""
         plan = self._agent.plan
-        if plan is not None and (not plan.version or self._revive_root(plan)):
+        lead = None if plan is None else self._lead_of_revived_root(plan)
+        if plan is not None and lead is not None:
+            self._publish_root(plan)
+        is_revived = lead is not None and not lead.why_not_serving
+        if plan is not None and (not plan.version or is_revived):
             parts = [_create(path, b"") for path in (TOP, LIVE, REQUESTS)]
             with suppress(NodeExists):
                 first = _create(PLAN, encode(plan))
@@ -228,20 +233,20 @@ class Rounds:
                 "that; if the plan was deleted, save a backup and restore it with --restore"
             )
 
-    def _revive_root(self, plan: Plan) -> bool:
-        """Whether this machine leads a root whose data was written off, and that serves again.
-
-        Until then it publishes the root's addresses, since there is no coordinator without a plan.
-        """
+    def _lead_of_revived_root(self, plan: Plan) -> Lead | None:
+        """What this machine's replica reports, if it leads a root whose data was written off."""
+        if not plan.version or not plan.groups[ROOT_GROUP].restored:
+            return None
         own = self._agent.report().replicas.get(ROOT_GROUP)
-        if own is None or own.lead is None or not plan.groups[ROOT_GROUP].restored:
-            return False
+        return None if own is None else own.lead
+
+    def _publish_root(self, plan: Plan) -> None:
+        """Publish the addresses of such a root; there is no coordinator to do it without a plan."""
         known = {number: each.hosts for number, each in self._context.directory.items()}
         right = [number for number in plan.groups if known.get(number) == plan.servers(number)]
         if right and ROOT_GROUP not in right:  # with none, it has the data of other groups
             servers = {ROOT_GROUP: plan.servers(ROOT_GROUP)}
             self._begin("publish the addresses of group 1", self._publish(servers))
-        return not own.lead.why_not_serving
 
     def _read_plan(self) -> Procedure[None]:
         znode: Znode

@@ -27,6 +27,7 @@ BAD_VERSION says that the move or the walk is not the present one, and CONFLICT 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from struct import Struct
 from typing import Final, NamedTuple
 
 from quorate.protocol.groups import SPREAD
@@ -190,6 +191,10 @@ def read_progress(reader: Reader) -> Progress:
     return Progress(path, group, phase, reader.int64(), reader.int64(), _text(reader))
 
 
+DATA_HEAD: Final = Struct(">qq")
+"""The source's zxid and time, which precede the rows of a slice's data."""
+
+
 class Slice(NamedTuple):
     """The reply to ``export``.
 
@@ -226,11 +231,11 @@ def restored_row(zxid: int) -> bytes:
 
 def split_restored(data: bytes) -> tuple[int, bytes]:
     """The zxid in that row, or 0; and the data without the row."""
-    reader = Reader(data, 2 * LONG.size)
+    reader = Reader(data, DATA_HEAD.size)
     if not data.startswith(encode_buffer(b""), reader.at):
         return 0, data
     _, record, _ = reader.string(), reader.string(), reader.string()
-    return Reader(record).int64(), data[: 2 * LONG.size] + data[reader.at :]
+    return Reader(record).int64(), data[: DATA_HEAD.size] + data[reader.at :]
 
 
 def read_slice(reader: Reader) -> Slice:

@@ -142,6 +142,16 @@ def has_missed(report: GroupReport, rank: Rank) -> bool:
     return is_later or (rank[0] > report.reach[0] and not report.ballot)
 
 
+def lacks_data(report: GroupReport, shards: ShardMap) -> bool:
+    """Whether these nodes took no part in this map, and were not recovered or restored either.
+
+    A member of an earlier release does not tell which change it has prepared, so it can be one
+    behind.
+    """
+    is_behind = report.reach[1] < max(shards.version - report.is_released, 0)
+    return is_behind and report.doubt != Doubt.RECOVERED
+
+
 def rank_of(shards: ShardMap) -> Rank:
     """The rank of a map. That of a blank one is the lowest."""
     return shards.last_group, shards.version

@@ -13,14 +13,22 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import Reader, encode_buffer
-from quorate.protocol.moves import CANCEL, LAST_PIECE, OPEN, Move, read_move, split_restored
+from quorate.protocol.moves import (
+    CANCEL,
+    DATA_HEAD,
+    LAST_PIECE,
+    OPEN,
+    Move,
+    read_move,
+    split_restored,
+)
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.tree.group import adoption, hand_over, strays
 from quorate.tree.group.group import Group, require_supervisor
 from quorate.tree.group.moves import Shard
-from quorate.tree.group.transfer_out import HEAD, Immovable, describe_class
+from quorate.tree.group.transfer_out import Immovable, describe_class
 from quorate.tree.paths import is_valid_name, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.restore import Damaged, read_znode
@@ -106,13 +114,13 @@ def is_fenced(group: Group, move: Move) -> bool:
 
 
 def _import(state: State, group: Group, txn: Transaction, shard: Shard, data: bytes) -> None:
-    zxid, time_ms = HEAD.unpack_from(data)
+    zxid, time_ms = DATA_HEAD.unpack_from(data)
     if state.level >= LEVEL_WITH_RECONCILING:
         restored_zxid, data = split_restored(data)
         group.trust.take_in(txn.zxid, zxid, restored_zxid)
     hand_over.raise_zxid(txn, zxid)
     _add_ancestors(state, group, txn, shard.top if shard.move.ranges else parent_of(shard.top))
-    reader = Reader(data, HEAD.size)
+    reader = Reader(data, DATA_HEAD.size)
     while reader.at < len(data):
         path, record, more = reader.string(), reader.string(), reader.string()
         if not shard.has(path) or not is_valid_name(path[path.rfind(b"/") + 1 :]):

@@ -15,14 +15,13 @@ children, and create siblings in the order that they have here.
 from __future__ import annotations
 
 from collections import OrderedDict
-from struct import Struct
 from typing import Final
 
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.protocol.groups import SPREAD, read_id
 from quorate.protocol.jute import LONG, Reader, encode_buffer
-from quorate.protocol.moves import Slice, encode_slice, read_move, restored_row
+from quorate.protocol.moves import DATA_HEAD, Slice, encode_slice, read_move, restored_row
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
 from quorate.tree.changes import ChangeListener
@@ -36,7 +35,6 @@ from quorate.tree.sessions import Owner, Session
 from quorate.tree.state import State
 from quorate.tree.znode import ObjectZnode, Stored, Znode, encode_record
 
-HEAD: Final = Struct(">qq")
 CHANGED_SPARE: Final = 1_000_000
 """With so many more changed paths than znodes the mover must be gone, and the notes are dropped."""
 
@@ -130,7 +128,7 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
         return encode_slice(Slice(str(refusal), False, 0, False, 0, b"", 0, b""))
     is_drained = copying.is_walked and not copying.changed
     is_final = is_drained and seal in group.ledger.prepared and is_quiet(group, shard)
-    head = HEAD.pack(state.zxid, max(state.time_ms, state.host.time_ms))
+    head = DATA_HEAD.pack(state.zxid, max(state.time_ms, state.host.time_ms))
     if restored_zxid := group.trust.restored_below(state.floor):
         head += restored_row(restored_zxid)
     top = hand_over.encode_top(state, move.path)
