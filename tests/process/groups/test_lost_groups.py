@@ -201,7 +201,7 @@ def test_a_path_that_moved_after_the_backup_is_copied_from_a_second_restore(grou
         restore(groups, 1, backup, "--alone")
         groups.start()
         assert client.exists("/b/below") is None
-        with Groups(tmp_path / "second", options=SHORT_LEASES) as second:
+        with Groups(tmp_path / "second", options=SHORT_LEASES, kind=Cluster) as second:
             second.secret_file.write_text(groups.secret)
             for number in (1, 2):
                 restore(second, number, backup)
