@@ -92,7 +92,10 @@ def test_a_group_is_restored_alone_on_another_machine(tmp_path, number):
         offer(machines, other, number, 10, *restore)
         wait_set_aside(machines, other, "restored")
 
+        before = len(machines.log(other))
         machines.kill(lost)
+        if number == 2:  # the coordinator goes by the last report for a moment
+            wait_until(lambda: "no known leader" in machines.log(other)[before:], PATIENCE, "news")
         offer(machines, other, number, 20, *restore)
         wait_until(lambda: f"start {lost}, with or" in machines.log(other), PATIENCE, "a hint")
         write(machines, b"meanwhile", 3 - number)
