@@ -28,6 +28,7 @@ from quorate.node.memory_limit import copies_bytes_max, memory_limit_bytes
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.versions import LEVEL_VARIABLE, highest_level, spoken_versions
 from quorate.protocol.peer import Hello
+from quorate.protocol.shards import ROOT_GROUP
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.reporter import INTERVAL_MS_MIN
 from quorate.replication.turn import ReplicaSettings
@@ -270,5 +271,6 @@ def _server_settings(
             group=settings.group or 0,
             group_servers=settings.groups or (),
             groups_secret=secret.secret if secret else b"",
+            is_group_lost=settings.empty_data == "lost" and settings.group == ROOT_GROUP,
         ),
     )

@@ -46,6 +46,7 @@ class Doubt(IntEnum):
     BEHIND = 3  # another group has a map that this one took no part in
     FOREIGN = 4
     WRITTEN_OFF = 5
+    LOST = 6  # an operator has founded the root anew, and has not yet written off its data
 
 
 class Step(IntEnum):
@@ -149,7 +150,7 @@ def lacks_data(report: GroupReport, shards: ShardMap) -> bool:
     behind.
     """
     is_behind = report.reach[1] < max(shards.version - report.is_released, 0)
-    return is_behind and report.doubt != Doubt.RECOVERED
+    return report.doubt == Doubt.LOST or (is_behind and report.doubt != Doubt.RECOVERED)
 
 
 def rank_of(shards: ShardMap) -> Rank:

@@ -20,6 +20,7 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     SWITCH_3  as SWITCH_2 | behaviour u8
     BACKUP    kind u8 | cut i64
     BACKUP_3  as BACKUP | commit wait in ms u16
+    FOUND_3   as FOUND, for a root group whose data is lost
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
@@ -64,6 +65,7 @@ RAN: Final = 12
 SWITCH_3: Final = 13
 BACKUP: Final = 128
 BACKUP_3: Final = 129
+FOUND_3: Final = 130
 
 DISCONNECT_ONLY: Final = -(1 << 60)
 
@@ -165,11 +167,12 @@ class Ran(NamedTuple):
 
 
 class Found(NamedTuple):
-    """Makes the tree a group, unless it is one already."""
+    """Makes the tree a group, unless it is one already; ``is_lost`` needs feature level 3."""
 
     number: int
     groups: int
     namespace: bytes
+    is_lost: bool = False
 
 
 class BackupCut(NamedTuple):
@@ -228,8 +231,9 @@ def encode_run(run: Run) -> bytes:
             return _AUDIT_HEAD.pack(AUDIT, step, zxid, len(joined), len(data)) + joined + data
         case Wake(path):
             return _WAKE_HEAD.pack(WAKE, len(path)) + path
-        case Found(number, groups, namespace):
-            return _FOUND_HEAD.pack(FOUND, number, groups, len(namespace)) + namespace
+        case Found(number, groups, namespace, is_lost):
+            kind = FOUND_3 if is_lost else FOUND
+            return _FOUND_HEAD.pack(kind, number, groups, len(namespace)) + namespace
         case BackupCut():
             return _encode_backup(run)
         case Reap(paths):
@@ -399,9 +403,9 @@ def _read_wake(payload: bytes, position: int) -> tuple[Run, int]:
 
 
 def _read_found(payload: bytes, position: int) -> tuple[Run, int]:
-    _kind, number, groups, length = _FOUND_HEAD.unpack_from(payload, position)
+    kind, number, groups, length = _FOUND_HEAD.unpack_from(payload, position)
     start = position + _FOUND_HEAD.size
-    return Found(number, groups, payload[start : start + length]), start + length
+    return Found(number, groups, payload[start : start + length], kind == FOUND_3), start + length
 
 
 def _read_backup(payload: bytes, position: int) -> tuple[Run, int]:
@@ -427,6 +431,7 @@ _READERS: Final = {
     SWITCH_2: _read_switch,
     AUDIT: _read_audit,
     FOUND: _read_found,
+    FOUND_3: _read_found,
     RAN: _read_ran,
     SWITCH_3: _read_switch,
 }

@@ -30,6 +30,10 @@ _REASONS: Final[dict[int, str]] = {
         f"and --groups{_SEE}"
     ),
     Doubt.WRITTEN_OFF: "was written off, and other groups have its paths. Stop its nodes",
+    Doubt.LOST: (
+        "is empty, and was started with --empty-data lost. It serves after `quorate groups remove "
+        f"1 --lost --force`, with --servers of another group{_SEE}"
+    ),
 }
 
 

@@ -17,7 +17,7 @@ from quorate.protocol.extensions import OWN_SUPERVISOR
 from quorate.protocol.reconciling import Doubt
 from quorate.protocol.shards import LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
 from quorate.protocol.zookeeper import encode_event
-from quorate.replication.log_state import LEVEL_WITH_GROUPS
+from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_RECONCILING
 from quorate.service.batch import Found
 from quorate.service.client import Client
 from quorate.service.connections import Connections
@@ -66,8 +66,12 @@ class GroupMember:
         self._directory = from_settings(settings.group_servers)
         # Hashed now, because a replay does not have the secret.
         self._wanted = Found(
-            settings.group, len(settings.group_servers), namespace_of(settings.groups_secret)
+            settings.group,
+            len(settings.group_servers),
+            namespace_of(settings.groups_secret),
+            settings.is_group_lost,
         )
+        self._level = LEVEL_WITH_RECONCILING if settings.is_group_lost else LEVEL_WITH_GROUPS
         self._tree = tree
         self._connections = connections
         self._found_due_ms = 0
@@ -137,7 +141,7 @@ class GroupMember:
             return f"this cluster has data, so it can become group 1, but not group {number}"
         return (
             f"group {number} is not founded yet; that takes a leader with the settings of the "
-            f"group, and feature level {LEVEL_WITH_GROUPS}"
+            f"group, and feature level {self._level}"
         )
 
     @property
@@ -154,7 +158,7 @@ class GroupMember:
     def founding(self, level: int, now_ms: int) -> Found | None:
         """What the leader should submit now."""
         number = self._wanted.number
-        is_due = number > 0 and level >= LEVEL_WITH_GROUPS and now_ms >= self._found_due_ms
+        is_due = number > 0 and level >= self._level and now_ms >= self._found_due_ms
         if not is_due or not self._tree.may_become_group(number):
             return None
         self._found_due_ms = now_ms + FOUND_RETRY_MS
@@ -165,7 +169,7 @@ class GroupMember:
         is_new = self._tree.found_group(run.number, run.groups, run.namespace)
         state = self._tree.state
         if is_new and state.group is not None:
-            reconciling.doubt_founding(state, state.group)
+            reconciling.doubt_founding(state, state.group, Doubt.LOST if run.is_lost else Doubt.NEW)
         if is_new and (why_not := self.why_misplaced()):
             for client in list(self._connections.clients.values()):
                 self._connections.close(client, "this node is not in its group", why_not)

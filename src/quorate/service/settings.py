@@ -70,6 +70,7 @@ class ServiceSettings:
         group: the number of this node's group, from 1; 0 on a single cluster.
         group_servers: of each group in order, its client addresses as ``host:port,host:port``.
         groups_secret: what the supervisors of all groups authenticate with.
+        is_group_lost: an empty tree replaces a root group whose data is lost.
     """
 
     session_timeout_min_ms: int = 4_000
@@ -113,6 +114,7 @@ class ServiceSettings:
     group: int = 0
     group_servers: tuple[str, ...] = ()
     groups_secret: bytes = field(default=b"", repr=False)
+    is_group_lost: bool = False
 
     def __post_init__(self) -> None:
         if not 0 < self.session_timeout_min_ms <= self.session_timeout_max_ms:

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import signal
 from types import SimpleNamespace
 
 import pytest
@@ -304,20 +305,56 @@ def test_a_first_group_that_is_restored_alone_waits_for_groups_that_it_never_kne
         assert "later" in operate(groups, "shell", "get", "/b")
 
 
-def test_a_first_group_that_had_all_data_is_not_started_as_lost(tmp_path):
-    """It would serve at once, since no other map shows that it is behind."""
-    with Groups(tmp_path, kind=Cluster) as groups:
+def test_a_lost_first_group_waits_although_the_map_has_never_changed(tmp_path):
+    """Also after a restart without the flag. Its fences then go on rising."""
+    with Groups(tmp_path, options=SHORT_LEASES, kind=Cluster) as groups:
         groups.start()
-        wipe(first := groups[1].nodes[1])
-        first.options += ["--empty-data", "lost"]
+        with quorate.connect_sync(groups[2].servers) as client:
+            hold = client.lock("/lock").acquire()
+            groups.kill_all()
+            wipe(first := groups[1].nodes[1])
+            first.options += ["--empty-data", "lost"]
+            first.start()
+            wait_doubt(first, "lost")
+            first.kill()
+            del first.options[-2:]
+            first.start()
+            groups[2].start()
+            first.wait_logged("It serves after `quorate groups remove 1")
+            operate(groups, "groups", "remove", 1, "--lost", "--force", at=2)
+            assert not hold.is_sure
+            assert client.lock("/lock").acquire().fence > hold.fence
+
+
+def test_a_lost_first_group_checks_its_settings(groups):
+    """A single cluster would serve at once, and wrong addresses would be published."""
+    wipe(first := groups[1].nodes[1])
+    misplaced = [*first.options, "--groups", f"{groups.servers};;{groups[2].servers}"]
+    for options, reason in [([], "only for group 1"), (misplaced, "but it is in group 2")]:
+        first.options = [*options, "--empty-data", "lost"]
         first.start()
-        assert (first.process.wait(PATIENCE), "nothing to write off" in first.log) == (5, True)
-        groups[2].kill_all()
-        first.start()
-        assert (first.process.wait(PATIENCE), "Start them first" in first.log) == (5, True)
-        first.options = ["--empty-data", "lost"]
-        first.start()
-        assert (first.process.wait(PATIENCE), "only for group 1" in first.log) == (5, True)
+        assert (first.process.wait(PATIENCE), reason in first.log) == (5, True)
+
+
+def test_a_first_group_that_returns_beside_its_replacement_is_noticed(groups, tmp_path):
+    """It vetoes each write-off, although nobody has its address any more; after one, it stops."""
+    old, remove = groups[1].nodes[1], ("groups", "remove", 1, "--lost", "--force")
+    old.kill()
+    with Cluster(tmp_path / "new", 1) as new:
+        node = new.nodes[1]
+        node.options = [*old.options, "--empty-data", "lost"]
+        node.options += ["--groups", f"{new.servers};{groups[2].servers}"]
+        node.start()
+        wait_doubt(node, "lost")
+        operate(groups, "groups", "address", 1, new.servers, at=2)
+        groups.start()
+        for _ in range(2):
+            assert "nothing is written off" in operate(groups, *remove, at=2, code=1)
+        old.send(signal.SIGSTOP)
+        operate(groups, *remove, at=2)
+        old.send(signal.SIGCONT)
+        wait_until(lambda: old.status()["group"]["doubt"] == "behind", PATIENCE, "its doubt")
+        assert node.is_serving()
 
 
 def test_a_secured_first_group_of_three_goes_on_without_its_data(tmp_path):
@@ -343,7 +380,7 @@ def test_a_secured_first_group_of_three_goes_on_without_its_data(tmp_path):
             for node in groups[1].nodes.values():
                 node.start()
             for node in groups[1].nodes.values():
-                wait_doubt(node, "behind")
+                wait_doubt(node, "lost")
             tls = ("--tls-ca", authority.own.cert, "--tls-cert", user.cert, "--tls-key", user.key)
             operate(groups, "groups", "remove", 1, "--lost", "--force", "--servers", second, *tls)
             assert not hold.is_sure

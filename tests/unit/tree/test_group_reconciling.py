@@ -1,5 +1,8 @@
 """The checks between groups and their reconciliation, step by step on bare trees."""
 
+from contextlib import suppress
+from functools import partial
+
 import pytest
 
 from quorate.client.core.routing import reconciling, write_off
@@ -52,7 +55,7 @@ class Space(Namespace):
     def save(self, number):
         return list(self.trees[number].snapshot())
 
-    def mount(self, number, saved=None):
+    def mount(self, number, saved=None, doubt=Doubt.NEW):
         """Start a group on an old volume, or on an empty one."""
         tree = self.trees[number] = Tree()
         if saved:
@@ -60,7 +63,7 @@ class Space(Namespace):
         tree.begin_batch(1_000, 3)
         if not saved:
             tree.found_group(number, self.founders, b"name")
-            doubt_founding(tree.state, tree.state.group)
+            doubt_founding(tree.state, tree.state.group, doubt)
         self.clients[number], self.supervisors[number] = Caller(tree), Caller(tree, SUPERVISOR)
 
     def recover(self, number, saved):
@@ -316,3 +319,50 @@ def test_an_accused_root_can_be_recovered_once_its_accuser_is_lost():
     space.recover(1, space.save(1))
     space.reconcile(lost=[2])
     assert space.of(1).trust.doubt == Doubt.NONE
+
+
+@pytest.mark.parametrize(
+    ("doubt", "founders", "has_changed"),
+    [(Doubt.LOST, 2, False), (Doubt.LOST, 3, True), (Doubt.NEW, 3, True)],
+)
+def test_only_the_operator_lets_an_emptied_root_serve(doubt, founders, has_changed):
+    """No rank shows that it is behind if the map is the first, or its settings name more groups."""
+    space = Space(2)
+    if has_changed:
+        space.reconcile()
+    space.founders = founders
+    space.mount(1, doubt=doubt)
+    operator = Coordinator(space, 2, down=[3])
+    operator.perform(partial(reconciling.gather_promises, is_early=True), (), 1)
+    with pytest.raises(Refused, match="group 1"):
+        Coordinator(space, 2, down=[3]).check()
+    with suppress(Unreachable):
+        Coordinator(space, 1, down=[3]).check()
+    assert space.of(1).trust.doubt == doubt
+    operator.perform(reconciling.reconcile, (), 1)
+    assert not space.of(1).trust.doubt
+
+
+def test_a_lost_root_needs_a_group_with_data():
+    """An added group, which neither of the emptied ones knows, may only be down."""
+    space = Space(2)
+    space.mount(1, doubt=Doubt.LOST)
+    space.mount(2)
+    Coordinator(space, 2).check()
+    with pytest.raises(Refused, match="no group with data"):
+        Coordinator(space, 2).perform(reconciling.reconcile, (), 1)
+
+
+def test_the_map_of_a_lost_root_does_not_replace_that_of_a_recovered_group():
+    """The root's settings name a later group, which must answer or be given up too."""
+    space = Space(2)
+    space.create(b"/b")
+    space.reshard(b"/b", 2)
+    space.recover(2, space.save(2))
+    space.founders = 3
+    space.mount(1, doubt=Doubt.LOST)
+    operator = Coordinator(space, 2, down=[3])
+    with pytest.raises(Conflict, match="group 3 does not answer"):
+        operator.perform(reconciling.reconcile, (), 1)
+    operator.perform(reconciling.reconcile, [3], 1)
+    assert space.of(2).owns(b"/b")

@@ -13,7 +13,7 @@ import re
 import ssl
 from collections.abc import Awaitable
 from contextlib import closing, suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.cluster.addresses import Address
 from quorate.errors import QuorateError
@@ -33,6 +33,16 @@ _ONLY_ROOT: Final = (
 )
 _NAMESPACE: Final = re.compile(rb"\nquorate.groups.namespace=((?:[0-9a-f]{2})+)\n")
 _FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.last=(\d{1,3})")
+_NUMBER: Final = re.compile(rb"\nquorate.group=(\d{1,3})\n")
+
+
+class _Answer(NamedTuple):
+    """What a node said; the last two are its group by this node's settings, and by its own."""
+
+    address: Address
+    heard: OtherGroup
+    named_in: int
+    found_in: int
 
 
 async def why_not_founded_anew(settings: NodeSettings) -> str:
@@ -41,8 +51,8 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
     asking = _ask_others(settings, from_settings(settings.groups or ()))
     answers = await asyncio.gather(*asking)
     if settings.empty_data == "lost":
-        return _why_not_lost(settings, [each for _, each in answers if each.last_group])
-    for address, (_, last_group, version) in answers:
+        return _why_not_lost(settings, answers)
+    for address, (_, last_group, version), _, _ in answers:
         if 0 < last_group < number <= count:
             return (
                 f"--groups makes group {number} one of the first groups, but {address} was founded "
@@ -54,28 +64,23 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
                 f"{settings.data} is empty, but group {settings.group} exists already: {address} "
                 "has worked with it. Is the volume of this node mounted? If only "
                 "this node lost its data, replace it (--join). If the whole group did, restore "
-                "it or write it off (docs/groups.md#a-lost-group). A new group needs a number "
-                f"above {last_group}"
+                "it or write it off; for group 1 that takes --empty-data lost "
+                f"(docs/groups.md#a-lost-group). A new group needs a number above {last_group}"
             )
     return ""
 
 
-def _why_not_lost(settings: NodeSettings, heard: list[OtherGroup]) -> str:
-    """It will be in doubt until the other groups answer, and only a changed map keeps it so."""
+def _why_not_lost(settings: NodeSettings, answers: list[_Answer]) -> str:
+    """The write-off publishes the addresses in its settings, so each must be in its right place."""
     can_doubt = settings.feature_level_max >= LEVEL_WITH_RECONCILING
     if settings.group != ROOT_GROUP or not any((settings.groups or ())[1:]) or not can_doubt:
         return _ONLY_ROOT
-    if not heard:
-        return (
-            "--empty-data lost needs an answer from another group in --groups, and none came. "
-            "Start them first. If they run, check their addresses, this node's TLS settings, and "
-            "that their four_letter_words include envi"
-        )
-    if not any(each.map_version for each in heard):
-        return (
-            "the shard map has never changed, so group 1 had all data, and there is nothing to "
-            "write off. Wait for session_timeout_max, then start it without --empty-data lost"
-        )
+    for each in answers:
+        if each.found_in not in (0, each.named_in):
+            return (
+                f"--groups names {each.address} as group {each.named_in}, but it is in group "
+                f"{each.found_in}. Leave the place of a missing group empty, as in 'a:2181;;c:2181'"
+            )
     return ""
 
 
@@ -83,30 +88,28 @@ async def hear_other_groups(settings: NodeSettings, directory: Directory) -> lis
     """What the other groups that serve say of their maps. The first answer shortens the wait."""
     asking = [asyncio.ensure_future(each) for each in _ask_others(settings, directory)]
     for answer in asyncio.as_completed(asking):
-        if (await answer)[1].namespace:
+        if (await answer).heard.namespace:
             await asyncio.wait(asking, timeout=_FURTHER_SECONDS)
             break
-    heard = [each.result()[1] for each in asking if not each.cancel()]
+    heard = [each.result().heard for each in asking if not each.cancel()]
     return [each for each in dict.fromkeys(heard) if each.namespace]
 
 
-def _ask_others(
-    settings: NodeSettings, directory: Directory
-) -> list[Awaitable[tuple[Address, OtherGroup]]]:
+def _ask_others(settings: NodeSettings, directory: Directory) -> list[Awaitable[_Answer]]:
     context = None
     if settings.tls.client_tls_listen:
         from quorate.node.supervisor_client import tls_for  # noqa: PLC0415 - imports the client
 
         context = tls_for(settings, directory.get(settings.group or 0, NOWHERE).hosts)
-    others: list[Address] = []
+    others: list[tuple[int, Address]] = []
     for group, servers in directory.items():
         if group != settings.group and servers.hosts:
             with suppress(QuorateError, ValueError):  # clients accept more forms than settings do
-                others += parse_addresses(servers.hosts)
-    return [_ask(address, context) for address in others]
+                others += [(group, each) for each in parse_addresses(servers.hosts)]
+    return [_ask(group, address, context) for group, address in others]
 
 
-async def _ask(address: Address, context: ssl.SSLContext | None) -> tuple[Address, OtherGroup]:
+async def _ask(group: int, address: Address, context: ssl.SSLContext | None) -> _Answer:
     """What a node knows of its group; zeros if nothing, and no namespace unless it serves."""
     text = b""
     with suppress(OSError, UnicodeError):
@@ -117,7 +120,8 @@ async def _ask(address: Address, context: ssl.SSLContext | None) -> tuple[Addres
                 while len(text) < _ANSWER_BYTES_MAX and (chunk := await reader.read(1 << 16)):
                     text += chunk
     facts, namespace = _FACTS.search(text), _NAMESPACE.search(text)
+    found_in = int(number[1]) if (number := _NUMBER.search(text)) else 0
     if facts is None:
-        return address, OtherGroup(b"", 0, 0)
+        return _Answer(address, OtherGroup(b"", 0, 0), group, found_in)
     known = bytes.fromhex(namespace[1].decode()) if namespace else b""
-    return address, OtherGroup(known, int(facts[2]), int(facts[1]))
+    return _Answer(address, OtherGroup(known, int(facts[2]), int(facts[1])), group, found_in)

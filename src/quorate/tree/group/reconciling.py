@@ -86,10 +86,10 @@ def _prepared_change(group: Group) -> tuple[ShardMap, int]:
 # ---- doubts --------------------------------------------------------------------------------------
 
 
-def doubt_founding(state: State, group: Group) -> None:
+def doubt_founding(state: State, group: Group, doubt: int = Doubt.NEW) -> None:
     """A first group that begins empty may have lost its disks."""
     if state.level >= LEVEL_WITH_RECONCILING and not state.zxid and not group.shards.is_blank:
-        group.trust.reset(Doubt.NEW)
+        group.trust.reset(doubt)
 
 
 def doubt_recovery(group: Group) -> None:
@@ -137,7 +137,7 @@ def _accuse(state: State, group: Group, doubt: int, rank: Rank) -> None:
     elif doubt not in (Doubt.BEHIND, Doubt.WRITTEN_OFF):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     elif has_missed(report(state, group, is_whole=False), rank):
-        if doubt == Doubt.WRITTEN_OFF or trust.doubt != Doubt.RECOVERED:
+        if doubt == Doubt.WRITTEN_OFF or trust.doubt not in (Doubt.RECOVERED, Doubt.LOST):
             trust.doubt = doubt
         trust.groups_heard = max(trust.groups_heard, rank[0])
 

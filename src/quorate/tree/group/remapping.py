@@ -58,7 +58,7 @@ def parse_acls(acls: Acls) -> ParsedAcls:
 def affected_shards(group: Group, new: ShardMap, date_ms: int) -> list[Loss]:
     """The shards that this group gains without their data, or has only as of an earlier time."""
     old, own = group.shards, group.number
-    is_emptied = group.trust.doubt in (Doubt.NEW, Doubt.BEHIND) and not old.version
+    is_emptied = group.trust.doubt in (Doubt.NEW, Doubt.BEHIND, Doubt.LOST) and not old.version
     texts: list[str] = []
     for top in sorted({ROOT, *old.placed, *new.placed}):
         if new.owner_of(top) == own and (is_emptied or old.owner_of(top) != own):

@@ -75,7 +75,8 @@ class Inspector:
             answers = yield from reconciling.ask_reports(self._context, watched, is_whole=False)
         return all(
             each.is_pledged
-            or (each.namespace, each.rank, each.doubt) == (own.namespace, own.rank, Doubt.NONE)
+            or (each.namespace, each.rank, each.doubt, each.ballot)
+            == (own.namespace, own.rank, 0, 0)
             for each in reports_in(answers).values()
         )
 
@@ -128,6 +129,7 @@ def may_begin(reports: Reports, group: int) -> bool:
     return all(
         (each.namespace, each.rank) == (own.namespace, own.rank)
         and each.details.home != group
+        and each.doubt != Doubt.LOST
         and not (group == ROOT_GROUP and (each.is_moving or each.withholds))
         for each in reports.values()
     )
@@ -167,5 +169,7 @@ def _needs_reconciling(reports: Reports, group: int, *, is_late: bool) -> bool:
     if recovered[:1] == [group] and not own.ballot:
         return True
     is_cleared = not has_missed(own, witness.rank) and own.namespace == witness.namespace
-    is_wronged = is_cleared and own.doubt and len(reports) > 1
-    return is_late and bool(recovered or own.ballot or is_wronged)
+    is_wronged = is_cleared and own.doubt not in (Doubt.NONE, Doubt.LOST) and len(reports) > 1
+    # A promise that this group lacks may be for its own write-off.
+    is_left_out = is_sound(own) and any(each.ballot for each in reports.values())
+    return is_late and bool(recovered or own.ballot or is_wronged or is_left_out)

@@ -123,6 +123,9 @@ class Context(Protocol):
         """Whether the client is being closed: finish what is begun, and begin nothing."""
         ...
 
+    def pin_group(self, group: int) -> None:
+        """Take the addresses of this group, if not 0, from the first session alone."""
+
     def spawn(self, procedure: Procedure[None]) -> None:
         """Run a procedure that no caller waits for. Closing waits for it, briefly."""
 

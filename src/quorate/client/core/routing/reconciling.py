@@ -35,6 +35,7 @@ from quorate.protocol.reconciling import (
     Acls,
     Doubt,
     GroupReport,
+    Rank,
     Step,
     encode_acls,
     has_missed,
@@ -102,8 +103,15 @@ def survey(context: Context, lost: Collection[int] = ()) -> Procedure[Answers]:
     while missing := sorted(wanted - {*answers, *lost}):
         answers |= yield from ask_reports(context, missing, is_whole=True)
         if reports := reports_in(answers):
-            wanted = set(witness_in(reports).details.shards.groups)
+            wanted = {*witness_in(reports).details.shards.groups, *_later_groups(reports)}
     return answers
+
+
+def _later_groups(reports: Reports) -> list[int]:
+    """Those that an emptied group was founded with, and that an outdated map may lack."""
+    witness = witness_in(reports)
+    known = {group for each in reports.values() for group in each.details.shards.groups}
+    return [] if is_sound(witness) else [group for group in known if group > witness.rank[0]]
 
 
 def witness_in(reports: Reports) -> GroupReport:
@@ -112,7 +120,7 @@ def witness_in(reports: Reports) -> GroupReport:
     A recovered group may have applied a change that was never committed. Its map counts only if all
     sound groups still wait for that very change.
     """
-    newest = max(reports.values(), key=lambda each: each.rank)
+    newest = max(reports.values(), key=_recency)
     sound = [each for each in reports.values() if is_sound(each)]
     if all(
         each.details.home and each.details.next_shards.equals(newest.details.shards)
@@ -120,6 +128,11 @@ def witness_in(reports: Reports) -> GroupReport:
     ):
         return newest
     return max(sound, key=lambda each: each.rank)
+
+
+def _recency(report: GroupReport) -> tuple[bool, Rank]:
+    """An emptied group's map comes from its settings, and may have more groups than a later one."""
+    return report.rank[1] > 0, report.rank
 
 
 def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) -> Procedure[None]:
@@ -200,13 +213,26 @@ def _why_not(reports: Reports, group: int, *, is_emptied: bool) -> str:
             f"waits for a group {report.groups_heard}, which no group that answers knows. If no "
             "later group is left, restore a backup without --alone"
         )
+    if report.doubt == Doubt.LOST:
+        return _why_not_lost(reports, is_given_up=is_emptied or report.ballot > 0)
     if report.doubt == Doubt.RECOVERED or (is_emptied and report.doubt):
         return ""
     if report.namespace != _namespace_of(reports):
         return "belongs to another set of groups; to restore one group, pass --alone"
-    if has_missed(report, rank) and not report.is_pledged:
+    is_empty = report.doubt == Doubt.NEW and not report.ballot and rank[1] > 0
+    if is_empty or (has_missed(report, rank) and not report.is_pledged):
         return "is empty or on an old volume; stop it, and restore it or write it off"
     return ""
+
+
+def _why_not_lost(reports: Reports, *, is_given_up: bool) -> str:
+    """Without a group that has data, nobody knows which other groups there are."""
+    if all(each.doubt in (Doubt.NEW, Doubt.LOST) for each in reports.values()):
+        return (
+            "reaches no group with data. Start one that has kept its disks, and pass it as "
+            "--servers. If there is none, restore a backup of all groups"
+        )
+    return "" if is_given_up else "waits for `quorate groups remove 1 --lost --force`"
 
 
 def awaited_for_leases(reports: Reports) -> list[int]:
@@ -222,7 +248,9 @@ def awaited_for_leases(reports: Reports) -> list[int]:
 
 
 def _namespace_of(reports: Reports) -> bytes:
-    trusted = max(reports.values(), key=lambda each: (is_sound(each), not each.doubt, each.rank))
+    trusted = max(
+        reports.values(), key=lambda each: (is_sound(each), not each.doubt, _recency(each))
+    )
     return trusted.namespace
 
 

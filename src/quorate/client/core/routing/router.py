@@ -116,6 +116,12 @@ class Router:
         """The addresses of each group's nodes, in the newest version that any node has sent."""
         return self._sessions.directory
 
+    def pin_group(self, group: int) -> None:
+        """Take the addresses of this group, if not 0, from the first session alone."""
+        if group != self._sessions.pinned:
+            self._sessions.pinned = group
+            self._sessions.merge_directories()
+
     @property
     def shards(self) -> ShardMap:
         """The newest shard map that any node has sent."""

@@ -56,6 +56,7 @@ class Siblings:
         told: the layout that each session was last told, the most recent last.
         directory: the newest addresses in those.
         given: by group, an address that the program gave and that the directory did not have.
+        pinned: see ``Router.pin_group``.
         cores: all sessions, in the order in which they were opened.
         by_core: the ``Sibling`` of each of those sessions.
         followed: the map that requests, watches and participants have followed.
@@ -75,6 +76,7 @@ class Siblings:
         self.told: dict[SessionCore, Layout] = {}
         self.directory: Directory = {}
         self.given: dict[int, tuple[Endpoint, ...]] = {}
+        self.pinned = 0
         self.cores: list[SessionCore] = []
         self.by_core: dict[SessionCore, Sibling] = {}
         self.receipts = self.milestones = self.expiries = 0
@@ -120,6 +122,9 @@ class Siblings:
         for layout in layouts:
             if (own := layout.directory.get(layout.group)) and not directory[layout.group].version:
                 directory[layout.group] = own
+        first = self.told.get(self.cores[0]) if self.pinned else None
+        if first is not None and self.pinned in first.directory:
+            directory[self.pinned] = first.directory[self.pinned]
         self.directory = directory
         for sibling in self.by_core.values():
             sibling.follow_directory()

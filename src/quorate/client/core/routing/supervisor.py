@@ -85,6 +85,8 @@ class Supervisor:
 
     def check_groups(self, own: GroupReport, *, is_suspect: bool) -> None:
         """Start a round of ``Inspector.check``, unless one is in progress."""
+        # If other nodes have replaced this group, it must not mistake their report for its own.
+        self._context.pin_group(0 if own.doubt else self._group)
         if not own.is_pledged or own.ballot:
             self._begin(CHECKING, _CHECKS, self._inspector.check(own, is_suspect=is_suspect))
 

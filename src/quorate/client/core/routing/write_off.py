@@ -28,7 +28,7 @@ def stakes_of(context: Context, groups: Collection[int]) -> Procedure[list[str]]
     reports = yield from _survivors(context, lost)
     shards = witness_in(reports).details.shards
     for group in groups:
-        if not 1 <= group <= shards.last_group:
+        if not 1 <= group <= max(each.rank[0] for each in reports.values()):
             raise UsageError(no_such_group(shards, group))
     lines = describe_shards(shards, groups)
     for group in reports:

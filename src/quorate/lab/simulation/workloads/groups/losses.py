@@ -36,6 +36,7 @@ class Losses:
         unmended: the old disks of the groups that wait for their remedy.
         gone: the groups that are written off.
         heard: what the nodes of such a group hear of the others if they are started again.
+        is_root_lost: the nodes of the root group start with ``--empty-data lost``.
     """
 
     def __init__(self, space: Namespace, checker: LossChecker) -> None:
@@ -47,6 +48,7 @@ class Losses:
         self.unmended: dict[int, list[VirtualDisk]] = {}
         self.gone: set[int] = set()
         self.heard: dict[int, list[OtherGroup]] = {}
+        self.is_root_lost = False
 
     def _cluster(self, group: int) -> VirtualCluster:
         return self._space.clusters[group - 1]
@@ -78,6 +80,8 @@ class Losses:
         self._space.report(f"group {group}", f"loses its disks; the remedy is: {remedy}")
         self._stop(group)
         self.unmended[group] = [host.disk for host in self._cluster(group).hosts.values()]
+        if group == ROOT_GROUP:
+            self.is_root_lost = remedy == "write-off" and "empty" not in options
         if "empty" in options or (group, remedy) == (ROOT_GROUP, "write-off"):
             self._space.counts["groups_wiped"] += 1
             self._start(group, [VirtualDisk() for _ in self.unmended[group]])

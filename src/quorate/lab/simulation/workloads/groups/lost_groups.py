@@ -30,6 +30,7 @@ from quorate.lab.simulation.workloads.groups.steps import group_among
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.protocol.shards import ROOT_GROUP
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.service.controls import SetLimits
 from quorate.service.server import CoordinationServer, ServerSettings
@@ -62,7 +63,10 @@ class LostGroupsWorkload(GroupsWorkload):
     def _settings(self, host: Host) -> ServerSettings:
         settings = super()._settings(host)
         service = replace(
-            settings.service, session_timeout_min_ms=1_000, session_timeout_max_ms=TIMEOUT_MAX_MS
+            settings.service,
+            session_timeout_min_ms=1_000,
+            session_timeout_max_ms=TIMEOUT_MAX_MS,
+            is_group_lost=host.group == ROOT_GROUP and self._losses.is_root_lost,
         )
         return replace(settings, service=service)
 
