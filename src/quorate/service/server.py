@@ -267,12 +267,16 @@ class CoordinationServer:
         self.service.tick(now_ms)
         if self._are_members_due:
             self._publish_members()
-        if self._objects is not None:
+        if self._objects is not None and not self._awaits_founding():
             self._keep_objects(self._objects)
         if self._is_in_group or self._state.group is not None:
             self._keep_group()
         if self.service.handshakes.awaits_level:
             self._await_level()
+
+    def _awaits_founding(self) -> bool:
+        """Nothing may take a zxid meanwhile, or an empty group would pass for a cluster in use."""
+        return self._is_in_group and self._state.group is None and not self._state.zxid
 
     def _await_level(self) -> None:
         replica, now_ms = self.replica, self._now_ms
@@ -488,8 +492,8 @@ class CoordinationServer:
     def _publish_members(self) -> None:
         """Publish the membership once it is committed; retried on every tick until done."""
         service, engine = self.service, self.replica.engine
-        if self._is_in_group and self._state.group is None and not self._state.zxid:
-            return  # an empty cluster is told from one in use by its zxid
+        if self._awaits_founding():
+            return
         wanted = None
         if self.replica.leadership.established and service.members.is_used:
             configuration, membership = engine.configuration(), engine.statistics().membership

@@ -21,6 +21,17 @@ from support.ports import free_ports
 pytestmark = pytest.mark.process
 
 SHORT_LEASES = ("--session-timeout-max", "6s")
+COUNTER = """
+import quorate
+
+class Counter:
+    def __init__(self):
+        self.value = 0
+
+    @quorate.command
+    def add(self):
+        self.value += 1
+"""
 
 
 @pytest.fixture
@@ -324,6 +335,26 @@ def test_a_lost_first_group_waits_although_the_map_has_never_changed(tmp_path):
             operate(groups, "groups", "remove", 1, "--lost", "--force", at=2)
             assert not hold.is_sure
             assert client.lock("/lock").acquire().fence > hold.fence
+
+
+@pytest.mark.parametrize(("empty_data", "doubt"), [("begin", "new"), ("lost", "lost")])
+def test_an_empty_group_with_classes_is_in_doubt_too(tmp_path, empty_data, doubt):
+    """Its classes are no data."""
+    (module := tmp_path / "counting.py").write_text(COUNTER)
+    options = ("--objects", f"{module}:Counter", "--empty-data", empty_data)
+    with Groups(tmp_path, options=options, kind=Cluster) as groups:
+        groups[1].nodes[1].start()
+        wait_doubt(groups[1].nodes[1], doubt)
+
+
+def test_a_lost_first_group_names_as_many_groups_as_the_first_map(tmp_path):
+    """No client could use both, not even the operator's."""
+    with Groups(tmp_path, count=3, kind=Cluster) as groups:
+        groups.start()
+        wipe(first := groups[1].nodes[1])
+        first.options += ["--empty-data=lost", f"--groups={groups.servers};{groups[2].servers}"]
+        first.start()
+        assert (first.process.wait(PATIENCE), "one of 3 groups" in first.log) == (5, True)
 
 
 def test_a_lost_first_group_checks_its_settings(groups):

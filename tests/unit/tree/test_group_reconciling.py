@@ -354,15 +354,23 @@ def test_a_lost_root_needs_a_group_with_data():
 
 
 def test_the_map_of_a_lost_root_does_not_replace_that_of_a_recovered_group():
-    """The root's settings name a later group, which must answer or be given up too."""
+    """The root's settings name later groups, which must answer or be given up too."""
     space = Space(2)
     space.create(b"/b")
     space.reshard(b"/b", 2)
     space.recover(2, space.save(2))
-    space.founders = 3
+    space.founders = 4
     space.mount(1, doubt=Doubt.LOST)
-    operator = Coordinator(space, 2, down=[3])
-    with pytest.raises(Conflict, match="group 3 does not answer"):
-        operator.perform(reconciling.reconcile, (), 1)
-    operator.perform(reconciling.reconcile, [3], 1)
+    operator = Coordinator(space, 2, down=[3, 4])
+    with pytest.raises(Conflict, match="group 4 does not answer"):
+        operator.perform(reconciling.reconcile, [3], 1)
+    operator.perform(reconciling.reconcile, [3, 4], 1)
     assert space.of(2).owns(b"/b")
+
+
+def test_a_group_vetoes_its_write_off_once_although_another_is_dead():
+    """It cannot complete the reconciliation then. Further vetoes would keep others from that."""
+    space = Space(3)
+    ballot, _ = Coordinator(space, 1).perform(reconciling.gather_promises, [2, 3], 0)
+    Coordinator(space, 2, down=[3]).check()
+    assert [space.of(each).trust.ballot for each in (1, 2)] == [ballot + 1, 0]

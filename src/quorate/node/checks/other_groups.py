@@ -81,6 +81,12 @@ def _why_not_lost(settings: NodeSettings, answers: list[_Answer]) -> str:
                 f"--groups names {each.address} as group {each.named_in}, but it is in group "
                 f"{each.found_in}. Leave the place of a missing group empty, as in 'a:2181;;c:2181'"
             )
+        _, count, version = each.heard
+        if not version and count not in (0, len(settings.groups or ())):
+            return (
+                f"{each.address} was founded as one of {count} groups, so --groups must name as "
+                "many, also those that are lost"
+            )
     return ""
 
 

@@ -94,6 +94,10 @@ class Inspector:
             found[self._group] = (Doubt.FOREIGN, own.rank)
         if found:
             return (yield from self._accuse(found))
+        vetoes = reconciling.vetoes(self._context, reports, self._group)
+        if vetoes and waited_ms >= WATCH_MS:  # by then its own promise would have arrived
+            yield vetoes
+            return ""
         if own.doubt and len(answers) == 1 and self._context.now_ms < self._listened_ms:
             return ""
         if own.doubt == Doubt.NEW and not own.ballot:
@@ -170,6 +174,4 @@ def _needs_reconciling(reports: Reports, group: int, *, is_late: bool) -> bool:
         return True
     is_cleared = not has_missed(own, witness.rank) and own.namespace == witness.namespace
     is_wronged = is_cleared and own.doubt not in (Doubt.NONE, Doubt.LOST) and len(reports) > 1
-    # A promise that this group lacks may be for its own write-off.
-    is_left_out = is_sound(own) and any(each.ballot for each in reports.values())
-    return is_late and bool(recovered or own.ballot or is_wronged or is_left_out)
+    return is_late and bool(recovered or own.ballot or is_wronged)

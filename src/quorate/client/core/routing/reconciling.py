@@ -110,7 +110,7 @@ def survey(context: Context, lost: Collection[int] = ()) -> Procedure[Answers]:
 def _later_groups(reports: Reports) -> list[int]:
     """Those that an emptied group was founded with, and that an outdated map may lack."""
     witness = witness_in(reports)
-    known = {group for each in reports.values() for group in each.details.shards.groups}
+    known = [group for each in reports.values() for group in each.details.shards.groups]
     return [] if is_sound(witness) else [group for group in known if group > witness.rank[0]]
 
 
@@ -171,6 +171,7 @@ def gather_promises(
     """
     reports = _members((yield from survey(context, lost)), lost, emptied)
     ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
+    ballot += ballot % 2  # the odd ones are vetoes
     if not any(map(is_sound, reports.values())):
         ballot += _BLIND_VERSIONS
     harmed = [group for group, each in reports.items() if each.doubt]
@@ -183,16 +184,29 @@ def gather_promises(
     return ballot, list(reports)
 
 
+def vetoes(context: Context, reports: Reports, group: int) -> list[Send]:
+    """Outbid the promises that leave out this sound group, since they may be for its write-off."""
+    own = reports[group]
+    rest = encode_buffer(own.namespace) + encode_buffer(b"")
+    return [
+        step(context, number, Step.PROMISE, LONG.pack(each.ballot + 1) + rest)
+        for number, each in reports.items()
+        if is_sound(own) and is_sound(each) and each.namespace == own.namespace
+        if each.ballot > own.reach[1] and not each.ballot % 2
+    ]
+
+
 def _members(answers: Answers, lost: Collection[int], emptied: int) -> Reports:
     """The reports of all groups that will have the new map; raises unless each may take part."""
     found = reports_in(answers)
     groups = witness_in(found).details.shards.groups if found else list(answers)
-    is_blind = bool(found) and not any(map(is_sound, found.values())) and not lost
+    is_blind = bool(found) and not any(map(is_sound, found.values()))
     later = [group for group in answers if is_blind and group > witness_in(found).rank[0]]
     for group in groups + later:
         if group not in found and group not in lost:
+            hint = "" if group in groups else ", or take it out of --groups if it has no data"
             raise Conflict(
-                f"group {group} does not answer; start it, restore it or write it off "
+                f"group {group} does not answer; start it, restore it or write it off{hint} "
                 f"({answers.get(group, 'it has just been added')})"
             )
     reports = {group: found[group] for group in groups if group not in lost}

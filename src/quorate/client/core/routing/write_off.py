@@ -72,8 +72,12 @@ def write_off(
             raise Refused(f"nothing is written off, since that would now lose {stakes[0]}")
         yield from await_leases(context, groups, context.now_ms + lease_ms, on_wait)
         for report in (yield from _survivors(context, lost)).values():
-            if report.rank[1] > ballot and (up := {*groups} & {*report.details.shards.groups}):
-                raise Refused(f"the other groups reach group {min(up)}, so nothing is written off")
+            if report.reach[1] > ballot and (up := {*groups} & {*report.details.shards.groups}):
+                raise Refused(
+                    f"the other groups reach group {' or '.join(map(str, sorted(up)))}, so nothing "
+                    "is written off. Stop its old nodes for good; or keep them, and publish their "
+                    "addresses again if you have published others"
+                )
         yield from _take_out(context, groups, lost)
     known = [loss for each in before.values() for loss in each.details.losses]
     after = (yield from _survivors(context, lost)).values()
