@@ -135,6 +135,8 @@ class GroupMember:
                 return ""
             told = f"make it group {number}" if number else "name no group"
             return f"this cluster is group {group.number}, but the settings {told}"
+        if self._is_lost_but_used():
+            return "--empty-data lost needs directories that no single cluster has used"
         if not number or (number == ROOT_GROUP and self._tree.zxid):
             return ""
         if not self._tree.may_become_group(number):
@@ -143,6 +145,10 @@ class GroupMember:
             f"group {number} is not founded yet; that takes a leader with the settings of the "
             f"group, and feature level {self._level}"
         )
+
+    def _is_lost_but_used(self) -> bool:
+        """It would be founded without a doubt, as a cluster with data is."""
+        return self._wanted.is_lost and self._tree.zxid > 0
 
     @property
     def awaits_adding(self) -> bool:
@@ -159,7 +165,7 @@ class GroupMember:
         """What the leader should submit now."""
         number = self._wanted.number
         is_due = number > 0 and level >= self._level and now_ms >= self._found_due_ms
-        if not is_due or not self._tree.may_become_group(number):
+        if not is_due or self._is_lost_but_used() or not self._tree.may_become_group(number):
             return None
         self._found_due_ms = now_ms + FOUND_RETRY_MS
         return self._wanted

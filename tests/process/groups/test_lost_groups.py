@@ -347,6 +347,24 @@ def test_an_empty_group_with_classes_is_in_doubt_too(tmp_path, empty_data, doubt
         wait_doubt(groups[1].nodes[1], doubt)
 
 
+def test_a_used_directory_does_not_become_a_lost_first_group(tmp_path):
+    """It would serve at once. Without the flag it has its data."""
+    with Groups(tmp_path, kind=Cluster) as groups:
+        first = groups[1].nodes[1]
+        first.options = []
+        groups[1].start()
+        operate(groups, "shell", "create", "/kept")
+        first.kill()
+        first.options = [*groups.flags(1), "--empty-data=lost"]
+        first.start()
+        first.wait_logged("that no single cluster has used")
+        assert not first.is_serving()
+        first.kill()
+        first.options.pop()
+        groups.start()
+        operate(groups, "shell", "get", "/kept")
+
+
 def test_a_lost_first_group_names_as_many_groups_as_the_first_map(tmp_path):
     """No client could use both, not even the operator's."""
     with Groups(tmp_path, count=3, kind=Cluster) as groups:

@@ -368,9 +368,15 @@ def test_the_map_of_a_lost_root_does_not_replace_that_of_a_recovered_group():
     assert space.of(2).owns(b"/b")
 
 
-def test_a_group_vetoes_its_write_off_once_although_another_is_dead():
+@pytest.mark.parametrize("is_recovered", [False, True])
+def test_a_group_vetoes_its_write_off_once_although_another_is_dead(is_recovered):
     """It cannot complete the reconciliation then. Further vetoes would keep others from that."""
     space = Space(3)
+    if is_recovered:
+        space.recover(1, space.save(1))
     ballot, _ = Coordinator(space, 1).perform(reconciling.gather_promises, [2, 3], 0)
-    Coordinator(space, 2, down=[3]).check()
+    with pytest.raises(Conflict, match="group 3 does not answer"):
+        Coordinator(space, 2, down=[3]).check()
     assert [space.of(each).trust.ballot for each in (1, 2)] == [ballot + 1, 0]
+    Coordinator(space, 2).check()
+    assert not space.of(1).trust.ballot

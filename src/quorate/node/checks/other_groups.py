@@ -75,17 +75,19 @@ def _why_not_lost(settings: NodeSettings, answers: list[_Answer]) -> str:
     can_doubt = settings.feature_level_max >= LEVEL_WITH_RECONCILING
     if settings.group != ROOT_GROUP or not any((settings.groups or ())[1:]) or not can_doubt:
         return _ONLY_ROOT
+    has_changed = any(each.heard.map_version for each in answers)
     for each in answers:
         if each.found_in not in (0, each.named_in):
             return (
                 f"--groups names {each.address} as group {each.named_in}, but it is in group "
                 f"{each.found_in}. Leave the place of a missing group empty, as in 'a:2181;;c:2181'"
             )
-        _, count, version = each.heard
-        if not version and count not in (0, len(settings.groups or ())):
+        count = each.heard.last_group
+        if not has_changed and count not in (0, len(settings.groups or ())):
             return (
-                f"{each.address} was founded as one of {count} groups, so --groups must name as "
-                "many, also those that are lost"
+                f"{each.address} was founded as one of {count} groups. If a group was added later "
+                "and has its disks, name it and start it first. Otherwise --groups must name "
+                f"exactly those {count}, also the lost ones"
             )
     return ""
 

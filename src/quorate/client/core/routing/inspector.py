@@ -174,4 +174,5 @@ def _needs_reconciling(reports: Reports, group: int, *, is_late: bool) -> bool:
         return True
     is_cleared = not has_missed(own, witness.rank) and own.namespace == witness.namespace
     is_wronged = is_cleared and own.doubt not in (Doubt.NONE, Doubt.LOST) and len(reports) > 1
-    return is_late and bool(recovered or own.ballot or is_wronged)
+    has_vetoed = is_sound(own) and any(each.ballot % 2 for each in reports.values())
+    return is_late and bool(recovered or own.ballot or is_wronged or has_vetoed)

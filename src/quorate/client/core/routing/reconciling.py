@@ -187,11 +187,12 @@ def gather_promises(
 def vetoes(context: Context, reports: Reports, group: int) -> list[Send]:
     """Outbid the promises that leave out this sound group, since they may be for its write-off."""
     own = reports[group]
-    rest = encode_buffer(own.namespace) + encode_buffer(b"")
+    harmed = bytes([number for number, each in reports.items() if each.doubt])
+    rest = encode_buffer(own.namespace) + encode_buffer(harmed)
     return [
         step(context, number, Step.PROMISE, LONG.pack(each.ballot + 1) + rest)
         for number, each in reports.items()
-        if is_sound(own) and is_sound(each) and each.namespace == own.namespace
+        if is_sound(own) and each.namespace == own.namespace
         if each.ballot > own.reach[1] and not each.ballot % 2
     ]
 

@@ -14,8 +14,8 @@ from quorate.errors import Refused, UsageError
 from quorate.protocol.reconciling import Doubt, Loss, describe_shards, is_sound
 from quorate.protocol.shards import ROOT_GROUP
 
-VETO_MS: Final = 15_000
-"""Within this time, a supervisor has completed a reconciliation if it reaches all groups."""
+VETO_MS: Final = 25_000
+"""Within this time, a supervisor has vetoed, even if its surveys wait for groups that are down."""
 
 _ROOT_REMEDY: Final = "restore it or start it with --empty-data lost, and publish new addresses"
 _TRIES: Final = 5
