@@ -1,5 +1,6 @@
 """Reminders of actors, in virtual time. Long waits are skipped by moving the worker's date."""
 
+import asyncio
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -114,3 +115,19 @@ async def test_a_wrong_reminder_fails_its_command(on):
         with pytest.raises(quorate.UsageError, match=text):
             await clock.set_wrong(name)
     assert await on.znode(Clock, "a") is None
+
+
+@staged
+async def test_a_query_sees_the_reminder_whose_alarm_is_gone(on):
+    """Others can see that save before the worker hears of it."""
+    client, clock = await on.connect(), on.client.actor("a", Clock)
+    await on.worker(Clock, client=client)
+    on.broken.add("slow")
+    await clock.set(after_ms=0)
+    (call,) = await on.noted("slow")
+    with on.server.deafen(client):
+        on.open("slow")
+        await on.emptied(Clock, "a", "alarms")
+        reading = asyncio.create_task(clock.read())
+        await asyncio.sleep(0.1)
+    assert await reading == [call.due]

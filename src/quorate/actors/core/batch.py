@@ -248,7 +248,8 @@ class Batch:
         error, record.is_writing = None, True
         if parts:
             parts += parts_of(self._store, record.check()) if must_check else ()
-            self.is_publishing = bool(others or record.outbox or self._parts)
+            moves_alarm = change is not None and change.alarms[0] != change.alarms[1]
+            self.is_publishing = bool(others or record.outbox or self._parts or moves_alarm)
             self._counts["saves"] += 1
             error = yield from self._hold.commit(parts)
             if error and not isinstance(error, RETRYABLE) and change and record.is_empty:
