@@ -17,8 +17,10 @@ from quorate.lab.simulation.machines.fleet import Fleet
 from quorate.lab.simulation.properties import Violation
 from quorate.machines.agent import Agent, Key
 from quorate.machines.coordinator import Coordinator
-from quorate.machines.records import PLAN, Replica, Report, Stage, Verb, Wish, encode
+from quorate.machines.placement import first_plan
+from quorate.machines.records import PLAN, Lead, Machine, Replica, Report, Stage, Verb, Wish, encode
 from quorate.machines.rounds import Rounds
+from quorate.protocol.shards import first_map
 from support import fleet_trials
 from support.mutants import catches
 
@@ -290,6 +292,28 @@ def test_a_late_founder_takes_its_place():
     assert fleet.run_until(lambda: not fleet.flaws(), 10), fleet.flaws()
     fleet.world.run(SECOND)
     assert [(each.last_node, each.late) for each in fleet.plan.groups.values()] == [(3, [])] * 2
+
+
+def test_a_founder_stays_late_although_a_new_leader_counts_it_as_answering():
+    """Otherwise its machine would take its data for lost, and never start it."""
+    machines = [Machine(name, name, name, name, 2181) for name in "abc"]
+    lead = Lead(1, [1, 2, 3], [], True, answering=[1, 2, 3], caught_up=[1, 2])
+    reports = {"a": Report(machines[0], {1: Replica(1, lead=lead)})}
+    plan = Coordinator(1_000).step(first_plan(machines, [1], 3), reports, [], first_map(1), 0)
+    assert plan.groups[1].late == [3]
+
+
+def test_a_founder_that_is_being_replaced_still_makes_a_majority():
+    """It has never run, and another founder dies before the substitute has its seat."""
+    fleet = Fleet(1, "abcde", 2, dead="m4")
+    assert fleet.run_until(lambda: fleet.plan.groups[2].stage is Stage.SERVING, 10)
+    fleet.machines["m1"].is_barren = fleet.machines["m2"].is_barren = True
+    assert fleet.run_until(lambda: fleet.plan.groups[2].leaving, 10)
+    fleet.world.run(SECOND)
+    fleet.machines["m5"].crash()
+    fleet.machines["m1"].is_barren = fleet.machines["m2"].is_barren = False
+    fleet.machines["m4"].boot(fleet.plan)
+    assert fleet.run_until(lambda: not fleet.flaws(), 60), fleet.flaws()
 
 
 def test_a_wiped_machine_gets_new_replicas_at_its_old_address():

@@ -255,9 +255,10 @@ class Coordinator:
         if group.stage is Stage.FOUNDING and lead is not None:
             group.stage, group.late = Stage.ADDING, list(group.founders)
         if lead is not None:
-            group.late = [
-                each for each in group.late if each in {*group.wanted} - {*lead.answering}
-            ]
+            # A founder that is leaving still votes, and the group may need it for a majority.
+            # ``answering`` proves nothing, since a new leader begins with all members in it.
+            unheard = {*group.replicas} - {*lead.caught_up}
+            group.late = [each for each in group.late if each in unheard]
         if group.stage is Stage.ADDING and number in shards.groups:
             group.stage = Stage.SERVING
         if lead is not None and self._is_complete(group, lead) and self._is_known(group):

@@ -96,7 +96,7 @@ def check_options(
         if (group := plan.groups.get(number)) is None:
             continue
         for node in group.founders if group.stage is Stage.FOUNDING else group.late:
-            if group.wanted.get(node) == machine.id and not has_data(Key(number, node)):
+            if group.replicas.get(node) == machine.id and not has_data(Key(number, node)):
                 raise SettingsError(f"group {number} is not restored yet: give --restore again")
     ignored = []
     if machine.name in founding.founders and founding.replicas != plan.replicas:

@@ -71,7 +71,7 @@ class GroupPlan:
         leaving: nodes that were wanted, and run until the group is seen without them.
         last_node: the highest node id so far.
         leader: the node that is to lead; 0: any.
-        late: founders that the group has not heard since it was founded without them.
+        late: founders that have not caught up since the group was founded, and may not have begun.
         taken_back: nodes that were leaving, and the version of the plan that wants them again.
         restored: the version of the plan that put one new founder in place of all its replicas.
         former: machines that must stop those replicas before that founder starts.
