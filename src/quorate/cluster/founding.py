@@ -66,6 +66,7 @@ def found(
     listen: str,
     *,
     election_timeout_ms: int = EngineSettings().election_timeout_ms,
+    is_lost: bool = False,
 ) -> Task[Identity]:
     """Found the cluster with the other founders; return the identity with the cluster id.
 
@@ -76,6 +77,7 @@ def found(
         address: where others dial this node; may be empty.
         listen: where it listens for them; empty if it does not.
         election_timeout_ms: the node's; on a slower network, restored founders listen longer.
+        is_lost: the node has ``--empty-data lost``.
 
     Raises:
         WrongDirectory: this directory must not take part; the message says why.
@@ -83,7 +85,7 @@ def found(
         OSError: the peer address cannot be bound.
     """
     own = yield from early_hello(identity, address)
-    founder = _Founder(disk, identity, founders, own)
+    founder = _Founder(disk, identity, founders, own, is_lost=is_lost)
     seconds = start_wait_ms(election_timeout_ms) / 1000 if identity.is_restored else LISTEN_SECONDS
     if len(founders) > 1:
         refusal = "waits until its cluster is founded"
@@ -106,7 +108,13 @@ class _Founder:
     """
 
     def __init__(
-        self, disk: Disk, identity: Identity, founders: Mapping[int, str], own: Hello
+        self,
+        disk: Disk,
+        identity: Identity,
+        founders: Mapping[int, str],
+        own: Hello,
+        *,
+        is_lost: bool = False,
     ) -> None:
         self._disk = disk
         self._identity = identity
@@ -119,6 +127,7 @@ class _Founder:
             founders=founders,
             source=identity.files_id if identity.is_restored else b"",
             votes=Votes.decode(votes, VOTES_NAME) if votes is not None else None,
+            is_lost=is_lost,
         )
         self._votes = self._founding.votes
         self._woken = Signal()

@@ -24,6 +24,7 @@ Requests and answers are JSON objects on the peer port::
         -> {"code": 200, "state": "begun", "cluster_id": "...", "yours": "...", ...}
         -> {"code": 409, "words": "..."}
 
+A founder with ``--empty-data lost`` adds ``"lost": true`` to its requests.
 ``founding.py`` handles I/O, timing and retries.
 
 Invariants:
@@ -115,6 +116,7 @@ class Founding:
         founders: addresses by node id, its own among them.
         source: what the directory was made from (``Identity.files_id``); empty for a fresh one.
         votes: the last durable votes, if any.
+        is_lost: it has ``--empty-data lost``. Only the first leader acts on that, so all need it.
     """
 
     def __init__(
@@ -125,6 +127,7 @@ class Founding:
         founders: Mapping[int, str],
         source: bytes = b"",
         votes: Votes | None = None,
+        is_lost: bool = False,
     ) -> None:
         assert node_id in founders
         self.node_id = node_id
@@ -136,6 +139,7 @@ class Founding:
         self._founders = dict(founders)
         self._list = cluster_text(founders)
         self._source = source
+        self._is_lost = is_lost and not source
         self._ballot = _NO_BALLOT
         self._highest_round = 0
         self._candidate = b""
@@ -256,6 +260,8 @@ class Founding:
             return _refused(f"two nodes were started as node {self.node_id}: check --id")
         if request.get("source") != self._source.hex():
             return _refused(_OTHER_SOURCE)
+        if request.get("lost", False) != self._is_lost:
+            return _refused("only some founders have --empty-data lost: give it to all of them")
         if self.result is not None:
             return self._reply("begun", yours=self.result.peers.get(node, b"").hex())
         if step == "look":
@@ -314,6 +320,7 @@ class Founding:
             "ballot": list(self._ballot),
             "cluster_id": self._candidate.hex(),
             "directories": {str(node): value.hex() for node, value in self._directories.items()},
+            **({"lost": True} if self._is_lost else {}),
         }
 
     def _reply(self, state: str, **more: Any) -> Message:

@@ -257,9 +257,14 @@ def _begin(
         identity = prepare_founder(disk, identity, node_id, text, secrets.token_bytes(16))
         bootstrap = begin_again(settings, identity)
         address, listen = str(bootstrap.peer_address or ""), bootstrap.peer_listen
-        timeout_ms = settings.election_timeout_ms
         task = found(
-            disk, identity, founders, address, str(listen or ""), election_timeout_ms=timeout_ms
+            disk,
+            identity,
+            founders,
+            address,
+            str(listen or ""),
+            election_timeout_ms=settings.election_timeout_ms,
+            is_lost=settings.empty_data == "lost",
         )
         work = _work(task, security, listen)
     return run_loop(lambda: _waiting(work, owner, settings, security))
