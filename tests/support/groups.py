@@ -17,7 +17,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
 
-from support.harness import PATIENCE, Cluster, Node, SteadyCluster
+from quorate.cli.dev_authority import DevAuthority
+from support.harness import HOST, PATIENCE, Cluster, Node, SteadyCluster
+from support.ports import free_ports
 
 
 class Groups:
@@ -81,6 +83,21 @@ class Groups:
             *("--group", str(group), "--groups-secret-file", str(self.secret_file)),
             *("--groups", servers if len(self.clusters) > 1 else f"{servers};"),
         ]
+
+    def secure(self, authority: DevAuthority, mode: str, scheme: str) -> list[str]:
+        """Make the nodes use TLS and require a login; return each group's connection string."""
+        servers = []
+        for cluster in self.clusters.values():
+            hosts = [f"{HOST}:{port}" for port in free_ports(len(cluster.nodes))]
+            servers.append(",".join(hosts))
+            for (number, node), host in zip(cluster.nodes.items(), hosts, strict=True):
+                own = authority.node(number, HOST)
+                node.options += ["--client-tls-listen", host, "--client-tls", mode]
+                node.options += ["--tls-cert", str(own.cert), "--tls-key", str(own.key)]
+                node.options += ["--tls-ca", str(authority.own.cert), "--require-auth", scheme]
+        for node in self.nodes:
+            node.options += ["--groups", ";".join(servers)]
+        return servers
 
     def start(self, seconds: float = PATIENCE) -> None:
         """Start whoever does not run, all at once, and wait until all serve."""

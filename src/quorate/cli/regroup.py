@@ -34,7 +34,7 @@ from quorate.node.settings.group_settings import GroupsSecret
 from quorate.printable import printable
 from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME
 from quorate.protocol.moves import Progress, outcome_of
-from quorate.protocol.reconciling import lacks_data, loss_fields
+from quorate.protocol.reconciling import VETO_MS, lacks_data, loss_fields
 from quorate.protocol.shards import RANGES, ROOT_GROUP
 
 SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
@@ -357,7 +357,7 @@ def _write_off(
     if not is_confirmed:
         raise Refused("nothing is changed. Restore or recover what you can; else add --force")
     # A holder's clock may be 10 % slow.
-    wait_ms = max(_timeout_ms_max(**reach) * 11 // 10, write_off.VETO_MS) if stakes else 0
+    wait_ms = max(_timeout_ms_max(**reach) * 11 // 10, VETO_MS) if stakes else 0
     work = partial(write_off.write_off, groups=numbers, lease_ms=wait_ms, on_wait=meter.wait)
     losses, groups = _supervise(meter, work, **reach)
     if as_json:

@@ -34,6 +34,9 @@ Rank: TypeAlias = tuple[int, int]
 Acls: TypeAlias = dict[bytes, tuple[int, bytes]]
 """The ``aversion`` and the encoded ACL of some paths."""
 
+VETO_MS: Final = 25_000
+"""Within this time, a supervisor has vetoed, even if its surveys wait for groups that are down."""
+
 NO_MAP: Final = first_map(1)
 
 
@@ -132,6 +135,11 @@ def describe_shards(shards: ShardMap, groups: Collection[int]) -> list[str]:
 def is_sound(report: GroupReport) -> bool:
     """Whether a group serves clients, so that other groups go by its map."""
     return report.doubt == Doubt.NONE and not report.is_pledged and report.rank[1] >= 0
+
+
+def is_veto(ballot: int) -> bool:
+    """Whether a sound group that was left out has raised this ballot; the others are even."""
+    return ballot % 2 == 1
 
 
 def has_missed(report: GroupReport, rank: Rank) -> bool:

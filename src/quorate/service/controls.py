@@ -106,11 +106,12 @@ class BackupStep(NamedTuple):
 
 
 class OtherGroup(NamedTuple):
-    """What a node of another group, which serves clients, has said at this node's start."""
+    """What a node of another group has said at this node's start; it serves, or has a ballot."""
 
     namespace: bytes
     last_group: int
     map_version: int
+    ballot: int = 0
 
 
 Control: TypeAlias = (

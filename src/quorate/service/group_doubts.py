@@ -47,9 +47,14 @@ def describe_suspicion(state: State, heard: list[OtherGroup]) -> str:
     group = state.group
     if not heard or group is None or group.number not in group.shards.groups:
         return ""
-    ranks = [(it.last_group, it.map_version) for it in heard if it.namespace == group.namespace]
-    if not ranks:
+    siblings = [each for each in heard if each.namespace == group.namespace]
+    if not siblings:
         return "the other groups that answered at this node's start belong to another set"
-    if has_missed(report(state, group, is_whole=False), max(ranks)):
+    own = report(state, group, is_whole=False)
+    if has_missed(own, max([(each.last_group, each.map_version) for each in siblings])):
         return "another group has a newer shard map than this node"
+    if any(each.ballot > own.reach[1] for each in siblings):
+        return (
+            f"the other groups reconcile without group {group.number}, and may write it off{_SEE}"
+        )
     return ""

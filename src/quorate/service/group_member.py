@@ -14,7 +14,7 @@ from typing import Final
 
 from quorate.protocol.directory import Directory, from_settings
 from quorate.protocol.extensions import OWN_SUPERVISOR
-from quorate.protocol.reconciling import Doubt
+from quorate.protocol.reconciling import VETO_MS, Doubt
 from quorate.protocol.shards import LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
 from quorate.protocol.zookeeper import encode_event
 from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_RECONCILING
@@ -38,6 +38,9 @@ FOUND_RETRY_MS: Final = 1_000
 START_MS: Final = 10_000
 """After so long with a leader, the supervisor has checked what a node heard at its start."""
 
+WRITE_OFF_MS: Final = 2 * VETO_MS
+"""After so long, it has also vetoed a write-off of which the node heard, or has seen its end."""
+
 SUPERVISOR_SUFFIX: Final = b"sv"  # of its session's password; leaves 72 random bits
 _NOT_ADDED: Final = "its group waits for `quorate groups add`, or for other restored groups"
 
@@ -51,7 +54,7 @@ class GroupMember:
     """Compares settings and tree; on a single cluster neither names a group.
 
     Attributes:
-        heard: from other groups at this node's start; forgotten after ``START_MS``.
+        heard: from other groups at this node's start; forgotten once it has been checked.
     """
 
     def __init__(
@@ -86,14 +89,20 @@ class GroupMember:
             self._led_since_ms = None
         elif self._led_since_ms is None:
             self._led_since_ms = now_ms
-        elif not self._has_started and now_ms >= self._led_since_ms + START_MS:
-            self._has_started, self.heard = True, []
+        elif (self.heard or not self._has_started) and now_ms >= self._led_since_ms + START_MS:
+            self._has_started = True
+            self.heard = self._heard_ballots() if now_ms < self._led_since_ms + WRITE_OFF_MS else []
         group = self._tree.state.group
         if group is not None and group.trust.doubt != self._doubt:
             self._doubt = group.trust.doubt
             for client in list(self._connections.clients.values()):
                 if client.session and (why_not := self.why_refused(client.session.password)):
                     self._connections.close(client, "this node is not in its group", why_not)
+
+    def _heard_ballots(self) -> list[OtherGroup]:
+        group = self._tree.state.group
+        namespace = b"" if group is None else group.namespace
+        return [each for each in self.heard if each.ballot and each.namespace == namespace]
 
     def why_refused(self, password: bytes) -> str:
         """Why a client gets no session, or empty. A supervisor shows the secret only later."""

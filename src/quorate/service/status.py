@@ -86,6 +86,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "awaits_others": service.group.awaits_adding,
         "losses": [loss_fields(each) for each in group.trust.losses],
         "map_version": group.shards.version,
+        "ballot": group.trust.ballot,
         "shards": len(group.shards.placed) + len(group.shards.spread),
         "transactions": transactions,
         "transactions_prepared": len(ledger.prepared),

@@ -18,7 +18,6 @@ from support.dying_client import die_before, place_accounts
 from support.groups import Groups
 from support.harness import PATIENCE, wait_until
 from support.no_cycles import leaving_no_cycles
-from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
 
@@ -112,14 +111,9 @@ def test_a_supervisor_names_a_wrong_secret_and_goes_on_once_it_is_mended(tmp_pat
 def test_supervisors_work_with_tls_and_required_authentication(tmp_path, mode, scheme):
     """They show the node's certificate and trust its CA; the secret is their only credential."""
     authority = DevAuthority(tmp_path / "certs")
-    own, user = authority.node(1, HOST), authority.client()
-    servers = [f"{HOST}:{port}" for port in free_ports(2)]
+    user = authority.client()
     with Groups(tmp_path) as groups:
-        for node, server in zip(groups.nodes, servers, strict=True):
-            node.options += ["--groups", ";".join(servers), "--client-tls-listen", server]
-            node.options += ["--tls-cert", str(own.cert), "--tls-key", str(own.key)]
-            node.options += ["--tls-ca", str(authority.own.cert), "--client-tls", mode]
-            node.options += ["--require-auth", scheme]
+        servers = groups.secure(authority, mode, scheme)
         groups.start()
         tls = client_context(authority, user)
         with quorate.connect_sync(servers[0], tls=tls, auth=("ann", "secret")) as client:

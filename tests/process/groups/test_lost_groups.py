@@ -11,12 +11,12 @@ from click.testing import CliRunner
 import quorate
 from quorate.cli import regroup
 from quorate.cli.dev_authority import DevAuthority
+from quorate.client.core.routing import write_off
 from quorate.client.core.routing.siblings import Siblings
 from support.certificates import client_context
 from support.dying_client import die_before, place_accounts
 from support.groups import Groups
 from support.harness import HOST, PATIENCE, Cluster, run_quorate, wait_until
-from support.ports import free_ports
 
 pytestmark = pytest.mark.process
 
@@ -385,17 +385,23 @@ def test_a_lost_first_group_checks_its_settings(groups):
         assert (first.process.wait(PATIENCE), reason in first.log) == (5, True)
 
 
+def replace_first(groups, new):
+    """Start an empty group 1 in this cluster, and publish its address."""
+    node = new.nodes[1]
+    node.options = [*groups[1].options, "--empty-data", "lost"]
+    node.options += ["--groups", f"{new.servers};{groups[2].servers}"]
+    node.start()
+    wait_doubt(node, "lost")
+    operate(groups, "groups", "address", 1, new.servers, at=2)
+    return node
+
+
 def test_a_first_group_that_returns_beside_its_replacement_is_noticed(groups, tmp_path):
     """It vetoes each write-off, although nobody has its address any more; after one, it stops."""
     old, remove = groups[1].nodes[1], ("groups", "remove", 1, "--lost", "--force")
     old.kill()
     with Cluster(tmp_path / "new", 1) as new:
-        node = new.nodes[1]
-        node.options = [*old.options, "--empty-data", "lost"]
-        node.options += ["--groups", f"{new.servers};{groups[2].servers}"]
-        node.start()
-        wait_doubt(node, "lost")
-        operate(groups, "groups", "address", 1, new.servers, at=2)
+        node = replace_first(groups, new)
         groups.start()
         for _ in range(2):
             assert "nothing is written off" in operate(groups, *remove, at=2, code=1)
@@ -406,19 +412,51 @@ def test_a_first_group_that_returns_beside_its_replacement_is_noticed(groups, tm
         assert node.is_serving()
 
 
+def test_a_first_group_that_returns_too_late_for_a_veto_never_serves(groups, tmp_path, monkeypatch):
+    """It starts after the command's last look, and before the new map."""
+    old, take_out = groups[1].nodes[1], write_off._take_out
+    old.kill()
+
+    def start_old_node(*arguments):
+        old.start()
+        old.wait_logged("reconcile without group 1")
+        assert not old.is_serving()
+        return take_out(*arguments)
+
+    monkeypatch.setattr(write_off, "_take_out", start_old_node)
+    monkeypatch.setattr(regroup, "VETO_MS", 0)
+    with Cluster(tmp_path / "new", 1) as new:
+        replace_first(groups, new)
+        words = ["1", "--lost", "--force", "--servers", groups[2].servers]
+        words += ["--secret-file", str(groups.secret_file)]
+        done = CliRunner().invoke(regroup.remove, words, catch_exceptions=False)
+        assert done.exit_code == 0, done.output
+        wait_until(lambda: old.is_serving() or old.status()["group"]["doubt"], PATIENCE, "a doubt")
+        assert old.status()["group"]["doubt"] == "behind"
+        new.wait_serving()
+
+
+def test_a_lost_first_group_needs_the_flag_on_all_nodes(tmp_path):
+    """A leader without it would found a group that serves at once."""
+    with Groups(tmp_path, size=2, kind=Cluster) as groups:
+        plain, flagged = groups[1].nodes.values()
+        flagged.options += ["--empty-data", "lost"]
+        for node in (plain, flagged):
+            node.start()
+        for node in (plain, flagged):
+            node.wait_logged("only some founders have --empty-data lost")
+        plain.kill()
+        plain.options += ["--empty-data", "lost"]
+        plain.start()
+        wait_doubt(plain, "lost")
+
+
 def test_a_secured_first_group_of_three_goes_on_without_its_data(tmp_path):
     """The flag may stay in its settings afterwards."""
     authority = DevAuthority(tmp_path / "certs")
     user = authority.client()
-    hosts = [f"{HOST}:{port}" for port in free_ports(6)]
-    first, second = ",".join(hosts[:3]), ",".join(hosts[3:])
     with Groups(tmp_path, size=3, options=SHORT_LEASES, kind=Cluster) as groups:
-        certificates = [authority.node(number, HOST) for number in (1, 2, 3)] * 2
-        for node, host, own in zip(groups.nodes, hosts, certificates, strict=True):
-            node.options += ["--groups", f"{first};{second}", "--client-tls-listen", host]
-            node.options += ["--tls-cert", str(own.cert), "--tls-key", str(own.key)]
-            node.options += ["--tls-ca", str(authority.own.cert), "--client-tls", "mutual"]
-            node.options += ["--require-auth", "x509"]
+        _, second = groups.secure(authority, "mutual", "x509")
         groups.start()
         with quorate.connect_sync(second, tls=client_context(authority, user)) as client:
             place_accounts(client)

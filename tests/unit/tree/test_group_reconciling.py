@@ -380,3 +380,19 @@ def test_a_group_vetoes_its_write_off_once_although_another_is_dead(is_recovered
     assert [space.of(each).trust.ballot for each in (1, 2)] == [ballot + 1, 0]
     Coordinator(space, 2).check()
     assert not space.of(1).trust.ballot
+
+
+@pytest.mark.parametrize("lost", [1, 2])
+def test_a_write_off_does_not_try_again_after_its_group_has_returned(lost):
+    """The group gets a map from the supervisors just before the operator's last promise."""
+    space = Space(2)
+    old = space.save(lost)
+    space.mount(lost, doubt=Doubt.LOST)
+    operator, waits = Coordinator(space, 3 - lost, down={lost} - {1}), []
+    steps = operator.steps(write_off.write_off(operator, [lost], 1, waits.append))
+    next(request for _, request in steps if waits and request.opcode == OpCode.RECONCILE)
+    space.mount(lost, old)
+    space.reconcile()
+    space.mount(lost, doubt=Doubt.LOST)
+    with pytest.raises(Refused, match=f"the other groups reach group {lost}"):
+        list(steps)

@@ -104,7 +104,9 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
             state["quorate.groups.map"] = str(status["group"]["map_version"])
             state["quorate.groups.last"] = str(status["group"]["last_group"])
             state["quorate.groups.numbers"] = ",".join(map(str, status["group"]["groups"]))
-        if (
+        if ballot := status["group"]["ballot"]:
+            state["quorate.groups.ballot"] = str(ballot)
+        if ballot or (
             status["serving"]
             and status["group"]["founded"]
             and not status["group"]["awaits_others"]

@@ -33,6 +33,7 @@ _ONLY_ROOT: Final = (
 )
 _NAMESPACE: Final = re.compile(rb"\nquorate.groups.namespace=((?:[0-9a-f]{2})+)\n")
 _FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.last=(\d{1,3})")
+_BALLOT: Final = re.compile(rb"\nquorate.groups.ballot=(\d{1,19})\n")
 _NUMBER: Final = re.compile(rb"\nquorate.group=(\d{1,3})\n")
 
 
@@ -52,7 +53,7 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
     answers = await asyncio.gather(*asking)
     if settings.empty_data == "lost":
         return _why_not_lost(settings, answers)
-    for address, (_, last_group, version), _, _ in answers:
+    for address, (_, last_group, version, _), _, _ in answers:
         if 0 < last_group < number <= count:
             return (
                 f"--groups makes group {number} one of the first groups, but {address} was founded "
@@ -93,7 +94,7 @@ def _why_not_lost(settings: NodeSettings, answers: list[_Answer]) -> str:
 
 
 async def hear_other_groups(settings: NodeSettings, directory: Directory) -> list[OtherGroup]:
-    """What the other groups that serve say of their maps. The first answer shortens the wait."""
+    """What the other groups say of their maps. The first answer shortens the wait."""
     asking = [asyncio.ensure_future(each) for each in _ask_others(settings, directory)]
     for answer in asyncio.as_completed(asking):
         if (await answer).heard.namespace:
@@ -118,7 +119,7 @@ def _ask_others(settings: NodeSettings, directory: Directory) -> list[Awaitable[
 
 
 async def _ask(group: int, address: Address, context: ssl.SSLContext | None) -> _Answer:
-    """What a node knows of its group; zeros if nothing, and no namespace unless it serves."""
+    """What a node knows of its group; zeros if nothing, and no namespace if it is in doubt."""
     text = b""
     with suppress(OSError, UnicodeError):
         async with asyncio.timeout(_ASK_SECONDS):
@@ -132,4 +133,6 @@ async def _ask(group: int, address: Address, context: ssl.SSLContext | None) -> 
     if facts is None:
         return _Answer(address, OtherGroup(b"", 0, 0), group, found_in)
     known = bytes.fromhex(namespace[1].decode()) if namespace else b""
-    return _Answer(address, OtherGroup(known, int(facts[2]), int(facts[1])), group, found_in)
+    ballot = int(promised[1]) if (promised := _BALLOT.search(text)) else 0
+    heard = OtherGroup(known, int(facts[2]), int(facts[1]), ballot)
+    return _Answer(address, heard, group, found_in)

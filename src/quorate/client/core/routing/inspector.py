@@ -23,6 +23,7 @@ from quorate.protocol.reconciling import (
     encode_rank,
     has_missed,
     is_sound,
+    is_veto,
 )
 from quorate.protocol.shards import ROOT_GROUP
 
@@ -174,5 +175,5 @@ def _needs_reconciling(reports: Reports, group: int, *, is_late: bool) -> bool:
         return True
     is_cleared = not has_missed(own, witness.rank) and own.namespace == witness.namespace
     is_wronged = is_cleared and own.doubt not in (Doubt.NONE, Doubt.LOST) and len(reports) > 1
-    has_vetoed = is_sound(own) and any(each.ballot % 2 for each in reports.values())
+    has_vetoed = is_sound(own) and any(is_veto(each.ballot) for each in reports.values())
     return is_late and bool(recovered or own.ballot or is_wronged or has_vetoed)

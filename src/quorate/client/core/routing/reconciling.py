@@ -40,6 +40,7 @@ from quorate.protocol.reconciling import (
     encode_acls,
     has_missed,
     is_sound,
+    is_veto,
     read_report,
 )
 from quorate.protocol.shards import ShardMap, changes_between, encode_map
@@ -171,12 +172,11 @@ def gather_promises(
     """
     reports = _members((yield from survey(context, lost)), lost, emptied)
     ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
-    ballot += ballot % 2  # the odd ones are vetoes
     if not any(map(is_sound, reports.values())):
         ballot += _BLIND_VERSIONS
+    ballot += is_veto(ballot)
     harmed = [group for group, each in reports.items() if each.doubt]
-    body = LONG.pack(ballot) + encode_buffer(_namespace_of(reports))
-    body += encode_buffer(bytes([*harmed, *lost]))
+    body = _promise(ballot, _namespace_of(reports), [*harmed, *lost])
     yield from _tell(context, [each for each in reports if each not in harmed], Step.PROMISE, body)
     yield from _tell(
         context, [it for it in harmed if not is_early or it != emptied], Step.PROMISE, body
@@ -184,16 +184,19 @@ def gather_promises(
     return ballot, list(reports)
 
 
+def _promise(ballot: int, namespace: bytes, harmed: list[int]) -> bytes:
+    return LONG.pack(ballot) + encode_buffer(namespace) + encode_buffer(bytes(harmed))
+
+
 def vetoes(context: Context, reports: Reports, group: int) -> list[Send]:
     """Outbid the promises that leave out this sound group, since they may be for its write-off."""
     own = reports[group]
-    harmed = bytes([number for number, each in reports.items() if each.doubt])
-    rest = encode_buffer(own.namespace) + encode_buffer(harmed)
+    harmed = [number for number, each in reports.items() if each.doubt]
     return [
-        step(context, number, Step.PROMISE, LONG.pack(each.ballot + 1) + rest)
+        step(context, number, Step.PROMISE, _promise(each.ballot + 1, own.namespace, harmed))
         for number, each in reports.items()
         if is_sound(own) and each.namespace == own.namespace
-        if each.ballot > own.reach[1] and not each.ballot % 2
+        if each.ballot > own.reach[1] and not is_veto(each.ballot)
     ]
 
 

@@ -11,11 +11,8 @@ from quorate.client.core.routing.procedure import Context, Pause, Procedure, Rol
 from quorate.client.core.routing.reconciling import Reports, reports_in, witness_in
 from quorate.client.errors import ClientClosed, Conflict
 from quorate.errors import Refused, UsageError
-from quorate.protocol.reconciling import Doubt, Loss, describe_shards, is_sound
+from quorate.protocol.reconciling import Doubt, GroupReport, Loss, describe_shards, is_sound
 from quorate.protocol.shards import ROOT_GROUP
-
-VETO_MS: Final = 25_000
-"""Within this time, a supervisor has vetoed, even if its surveys wait for groups that are down."""
 
 _ROOT_REMEDY: Final = "restore it or start it with --empty-data lost, and publish new addresses"
 _TRIES: Final = 5
@@ -72,16 +69,21 @@ def write_off(
             raise Refused(f"nothing is written off, since that would now lose {stakes[0]}")
         yield from await_leases(context, groups, context.now_ms + lease_ms, on_wait)
         for report in (yield from _survivors(context, lost)).values():
-            if report.reach[1] > ballot and (up := {*groups} & {*report.details.shards.groups}):
-                raise Refused(
-                    f"the other groups reach group {' or '.join(map(str, sorted(up)))}, so nothing "
-                    "is written off. Stop its old nodes for good; or keep them, and publish their "
-                    "addresses again if you have published others"
-                )
-        yield from _take_out(context, groups, lost)
+            if report.reach[1] > ballot:
+                _require_taken_out(report, groups)
+        yield from _take_out(context, groups, lost, ballot)
     known = [loss for each in before.values() for loss in each.details.losses]
     after = (yield from _survivors(context, lost)).values()
     return [loss for each in after for loss in each.details.losses if loss not in known]
+
+
+def _require_taken_out(report: GroupReport, groups: Collection[int]) -> None:
+    if up := {*groups} & {*report.details.shards.groups}:
+        raise Refused(
+            f"the other groups reach group {' or '.join(map(str, sorted(up)))}, so nothing is "
+            "written off. Stop its old nodes for good; or keep them, and publish their addresses "
+            "again if you have published others"
+        )
 
 
 def _emptied(groups: Collection[int]) -> int:
@@ -106,9 +108,17 @@ def await_leases(
         yield from _require_stopped(context, groups)
 
 
-def _take_out(context: Context, groups: Collection[int], lost: list[int]) -> Procedure[None]:
+def _take_out(
+    context: Context, groups: Collection[int], lost: list[int], ballot: int
+) -> Procedure[None]:
     for tries_left in reversed(range(_TRIES)):
         try:
+            # Between two tries, a group may return and get a map. One that the emptied root has not
+            # agreed to was made with the old root.
+            reports = (yield from _survivors(context, lost)).values()
+            agreed = min(each.reach[1] for each in reports)
+            for report in [each for each in reports if each.rank[1] > ballot]:
+                _require_taken_out(report, groups if report.rank[1] > agreed else lost)
             yield from reconciling.reconcile(context, lost, _emptied(groups))
         except Conflict:
             if not tries_left:
