@@ -24,7 +24,7 @@ Requests and answers are JSON objects on the peer port::
         -> {"code": 200, "state": "begun", "cluster_id": "...", "yours": "...", ...}
         -> {"code": 409, "words": "..."}
 
-A founder with ``--empty-data lost`` adds ``"lost": true`` to its requests.
+A founder with ``--empty-data lost`` asks with the source "lost", which earlier releases refuse too.
 ``founding.py`` handles I/O, timing and retries.
 
 Invariants:
@@ -47,6 +47,7 @@ ID_BYTES = 16
 _VOTES = struct.Struct(">8sQIQI16s")
 _MAGIC = b"QUORVOTE"
 _ROUND_MAX = 1 << 40
+_LOST = "lost"
 
 
 class Ballot(NamedTuple):
@@ -139,7 +140,7 @@ class Founding:
         self._founders = dict(founders)
         self._list = cluster_text(founders)
         self._source = source
-        self._is_lost = is_lost and not source
+        self._terms = _LOST if is_lost and not source else source.hex()
         self._ballot = _NO_BALLOT
         self._highest_round = 0
         self._candidate = b""
@@ -258,10 +259,8 @@ class Founding:
             )
         if not isinstance(node, int) or node not in self.others:
             return _refused(f"two nodes were started as node {self.node_id}: check --id")
-        if request.get("source") != self._source.hex():
-            return _refused(_OTHER_SOURCE)
-        if request.get("lost", False) != self._is_lost:
-            return _refused("only some founders have --empty-data lost: give it to all of them")
+        if (terms := request.get("source")) != self._terms:
+            return _refused(_NOT_ALL_LOST if _LOST in (terms, self._terms) else _OTHER_SOURCE)
         if self.result is not None:
             return self._reply("begun", yours=self.result.peers.get(node, b"").hex())
         if step == "look":
@@ -316,11 +315,10 @@ class Founding:
             "node_id": self.node_id,
             "directory_id": self._directory_id.hex(),
             "founders": self._list,
-            "source": self._source.hex(),
+            "source": self._terms,
             "ballot": list(self._ballot),
             "cluster_id": self._candidate.hex(),
             "directories": {str(node): value.hex() for node, value in self._directories.items()},
-            **({"lost": True} if self._is_lost else {}),
         }
 
     def _reply(self, state: str, **more: Any) -> Message:
@@ -351,6 +349,7 @@ _WITHOUT_THIS_NODE = (
     "directory: start this node with --join {at} to enter that cluster, or give --cluster "
     "the addresses of new nodes only"
 )
+_NOT_ALL_LOST = "only some founders have --empty-data lost: give it to all of them"
 _OTHER_SOURCE = (
     "its data directory was made from another source: make the directories of all founders from "
     "the same backup or surviving directory and with the same release, or start all of them with "
