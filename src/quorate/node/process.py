@@ -58,6 +58,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _TICKET_RETRY_SECONDS = 3.0
+_HEAR_SECONDS = 5.0
 
 
 def run_node(
@@ -212,7 +213,11 @@ def _run(
             if settings.group is not None:
                 await _unless_stopped(partial(_hear_other_groups, settings, node), owner)
             await _unless_stopped(node.listen, owner)
-            with owner.serving(node), _confirming(settings, node, disk, security):
+            with (
+                owner.serving(node),
+                _confirming(settings, node, disk, security),
+                _hearing_other_groups(settings, node),
+            ):
                 return await node.run()
 
         with _profiling(settings.profile):
@@ -283,6 +288,24 @@ async def _hear_other_groups(settings: NodeSettings, node: Node) -> None:
 
     for heard in await hear_other_groups(settings, node.server.service.group.directory()):
         node.server.control(heard)
+
+
+@contextlib.contextmanager
+def _hearing_other_groups(settings: NodeSettings, node: Node) -> Iterator[None]:
+    """Ask them again while there is no leader: the group may be written off, and then get one."""
+
+    async def keep_hearing() -> None:
+        while settings.group is not None:
+            await asyncio.sleep(_HEAR_SECONDS)
+            if not node.server.replica.leadership.leader:
+                with contextlib.suppress(QuorateError, OSError):  # a certificate is being replaced
+                    await _hear_other_groups(settings, node)
+
+    task = asyncio.create_task(keep_hearing())
+    try:
+        yield
+    finally:
+        task.cancel()
 
 
 def _work(

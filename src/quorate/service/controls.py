@@ -106,7 +106,7 @@ class BackupStep(NamedTuple):
 
 
 class OtherGroup(NamedTuple):
-    """What a node of another group has said at this node's start; it serves, or has a ballot."""
+    """What a node of another group that serves, or has a ballot, has told one without a leader."""
 
     namespace: bytes
     last_group: int

@@ -23,7 +23,8 @@ _REASONS: Final[dict[int, str]] = {
     ),
     Doubt.BEHIND: (
         "is empty or on an old volume: the other groups have a shard map that it does not know. "
-        f"Mount its volumes, restore it, or write it off{_SEE}"
+        "If other nodes have replaced these, stop these. Otherwise mount its volumes, restore it, "
+        f"or write it off{_SEE}"
     ),
     Doubt.FOREIGN: (
         "belongs to another set of groups, or to the one from before a restore. Check its volumes "
@@ -43,7 +44,7 @@ def describe_doubt(group: Group) -> str:
 
 
 def describe_suspicion(state: State, heard: list[OtherGroup]) -> str:
-    """What speaks against this node's tree in what it heard at its start; empty if nothing."""
+    """What speaks against this node's tree in what other groups told it; empty if nothing."""
     group = state.group
     if not heard or group is None or group.number not in group.shards.groups:
         return ""

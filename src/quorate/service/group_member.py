@@ -15,7 +15,7 @@ from typing import Final
 from quorate.protocol.directory import Directory, from_settings
 from quorate.protocol.extensions import OWN_SUPERVISOR
 from quorate.protocol.reconciling import VETO_MS, Doubt
-from quorate.protocol.shards import LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
+from quorate.protocol.shards import GROUPS_MAX, LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
 from quorate.protocol.zookeeper import encode_event
 from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_RECONCILING
 from quorate.service.batch import Found
@@ -36,7 +36,7 @@ NAMESPACE_BYTES: Final = 4
 
 FOUND_RETRY_MS: Final = 1_000
 START_MS: Final = 10_000
-"""After so long with a leader, the supervisor has checked what a node heard at its start."""
+"""After so long with a leader, the supervisor has checked what a node heard without one."""
 
 WRITE_OFF_MS: Final = 2 * VETO_MS
 """After so long, it has also vetoed a write-off of which the node heard, or has seen its end."""
@@ -54,7 +54,7 @@ class GroupMember:
     """Compares settings and tree; on a single cluster neither names a group.
 
     Attributes:
-        heard: from other groups at this node's start; forgotten once it has been checked.
+        heard: from other groups while this node had no leader; forgotten once it is checked.
     """
 
     def __init__(
@@ -83,6 +83,11 @@ class GroupMember:
         self._doubt = 0
         self.heard: list[OtherGroup] = []
 
+    def hear(self, other: OtherGroup) -> None:
+        """Note the word of another group. A foreign one stops only a node that has just started."""
+        if other not in self.heard and (not self._has_started or self._is_sibling(other)):
+            self.heard = [*self.heard[-GROUPS_MAX:], other]
+
     def tick(self, now_ms: int, *, has_leader: bool) -> None:
         """End the start in time, and the connections that a new doubt excludes."""
         if not has_leader:
@@ -91,7 +96,8 @@ class GroupMember:
             self._led_since_ms = now_ms
         elif (self.heard or not self._has_started) and now_ms >= self._led_since_ms + START_MS:
             self._has_started = True
-            self.heard = self._heard_ballots() if now_ms < self._led_since_ms + WRITE_OFF_MS else []
+            ballots = [each for each in self.heard if each.ballot and self._is_sibling(each)]
+            self.heard = ballots if now_ms < self._led_since_ms + WRITE_OFF_MS else []
         group = self._tree.state.group
         if group is not None and group.trust.doubt != self._doubt:
             self._doubt = group.trust.doubt
@@ -99,10 +105,9 @@ class GroupMember:
                 if client.session and (why_not := self.why_refused(client.session.password)):
                     self._connections.close(client, "this node is not in its group", why_not)
 
-    def _heard_ballots(self) -> list[OtherGroup]:
+    def _is_sibling(self, other: OtherGroup) -> bool:
         group = self._tree.state.group
-        namespace = b"" if group is None else group.namespace
-        return [each for each in self.heard if each.ballot and each.namespace == namespace]
+        return group is not None and other.namespace == group.namespace
 
     def why_refused(self, password: bytes) -> str:
         """Why a client gets no session, or empty. A supervisor shows the secret only later."""
@@ -119,7 +124,7 @@ class GroupMember:
 
     @property
     def is_suspect(self) -> bool:
-        """Whether this node heard something at its start that does not fit its tree."""
+        """Whether this node heard something from other groups that does not fit its tree."""
         return bool(describe_suspicion(self._tree.state, self.heard))
 
     @property

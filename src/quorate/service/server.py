@@ -405,7 +405,7 @@ class CoordinationServer:
             case BackupStep():
                 self._take_backup_step(event)
             case OtherGroup():
-                service.group.heard.append(event)
+                service.group.hear(event)
             case ReconfigLines():
                 service.members.note(event.lines)
             case ReconfigDone():

@@ -1,4 +1,4 @@
-"""What a node asks the other groups when it starts, before its own can have a supervisor.
+"""What a node asks the other groups while its own has no leader, and so no supervisor.
 
 Every change of the shard map involves all groups. So once any map has changed, a group with empty
 directories has lost its data, and would answer for paths that it no longer knows. And a number that
