@@ -3,6 +3,7 @@
 import json
 import shutil
 import signal
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -13,6 +14,7 @@ from quorate.cli import regroup
 from quorate.cli.dev_authority import DevAuthority
 from quorate.client.core.routing import write_off
 from quorate.client.core.routing.siblings import Siblings
+from quorate.service.group_member import START_MS
 from support.certificates import client_context
 from support.dying_client import die_before, place_accounts
 from support.groups import Groups
@@ -413,14 +415,16 @@ def test_a_first_group_that_returns_beside_its_replacement_is_noticed(groups, tm
 
 
 def test_a_first_group_that_returns_too_late_for_a_veto_never_serves(groups, tmp_path, monkeypatch):
-    """It starts after the command's last look, and before the new map."""
+    """It starts at the end of the wait. Another secret keeps its supervisor from the veto."""
     old, take_out = groups[1].nodes[1], write_off._take_out
     old.kill()
+    (secret_file := tmp_path / "other-secret").touch(0o600)
+    secret_file.write_text(groups.secret[::-1])
+    old.options += ["--groups-secret-file", str(secret_file)]
 
     def start_old_node(*arguments):
         old.start()
         old.wait_logged("reconcile without group 1")
-        assert not old.is_serving()
         return take_out(*arguments)
 
     monkeypatch.setattr(write_off, "_take_out", start_old_node)
@@ -429,11 +433,44 @@ def test_a_first_group_that_returns_too_late_for_a_veto_never_serves(groups, tmp
         replace_first(groups, new)
         words = ["1", "--lost", "--force", "--servers", groups[2].servers]
         words += ["--secret-file", str(groups.secret_file)]
-        done = CliRunner().invoke(regroup.remove, words, catch_exceptions=False)
-        assert done.exit_code == 0, done.output
-        wait_until(lambda: old.is_serving() or old.status()["group"]["doubt"], PATIENCE, "a doubt")
-        assert old.status()["group"]["doubt"] == "behind"
+        CliRunner().invoke(regroup.remove, words, catch_exceptions=False)
         new.wait_serving()
+        time.sleep(START_MS / 1000)
+        assert not old.is_serving()
+
+
+@pytest.mark.parametrize("lost", [[4], [2, 3]])
+def test_groups_that_were_only_paused_stop_after_their_write_off(tmp_path, lost):
+    """Also if group 1 is down by then, and they agree with each other."""
+    with Groups(tmp_path, count=4, options=SHORT_LEASES, kind=Cluster) as groups:
+        groups.start()
+        nodes = [groups[each].nodes[1] for each in lost]
+        for node in nodes:
+            node.send(signal.SIGSTOP)
+        operate(groups, "groups", "remove", *lost, "--lost", "--force")
+        if len(lost) > 1:
+            groups[1].kill_all()
+        for node in nodes:
+            node.send(signal.SIGCONT)
+        for node in nodes:  # it serves until its next check
+            node.wait_logged("was written off")
+            assert not node.is_serving()
+
+
+def test_a_node_without_a_majority_learns_that_its_group_is_written_off(tmp_path):
+    """It serves nobody when a second node returns, although no other group is up to stop it."""
+    with Groups(tmp_path, size=2, options=SHORT_LEASES, kind=Cluster) as groups:
+        groups.start()
+        with quorate.connect_sync(groups.servers) as client:
+            place_accounts(client)
+        running, returning = groups[2].nodes.values()
+        returning.kill()
+        operate(groups, "groups", "remove", 2, "--lost", "--force")
+        groups[1].kill_all()
+        returning.start()
+        wait_until(lambda: running.status()["leader"], PATIENCE, "a leader")
+        assert running.status()["group"]["why_not_serving"]
+        assert not running.is_serving()
 
 
 def test_a_lost_first_group_needs_the_flag_on_all_nodes(tmp_path):

@@ -1,7 +1,7 @@
 """The checks between groups and their reconciliation, step by step on bare trees."""
 
+import itertools
 from contextlib import suppress
-from functools import partial
 
 import pytest
 
@@ -333,7 +333,7 @@ def test_only_the_operator_lets_an_emptied_root_serve(doubt, founders, has_chang
     space.founders = founders
     space.mount(1, doubt=doubt)
     operator = Coordinator(space, 2, down=[3])
-    operator.perform(partial(reconciling.gather_promises, is_early=True), (), 1)
+    operator.perform(reconciling.gather_promises, (), 1)
     with pytest.raises(Refused, match="group 1"):
         Coordinator(space, 2, down=[3]).check()
     with suppress(Unreachable):
@@ -382,17 +382,50 @@ def test_a_group_vetoes_its_write_off_once_although_another_is_dead(is_recovered
     assert not space.of(1).trust.ballot
 
 
-@pytest.mark.parametrize("lost", [1, 2])
-def test_a_write_off_does_not_try_again_after_its_group_has_returned(lost):
-    """The group gets a map from the supervisors just before the operator's last promise."""
+@pytest.mark.parametrize(
+    ("lost", "procedure"),
+    [(1, reconciling.reconcile), (2, reconciling.reconcile), (2, reconciling.gather_promises)],
+)
+def test_a_group_that_has_returned_at_any_step_is_not_written_off(lost, procedure):
+    """Not by the command, nor later by the supervisor of its abandoned replacement."""
+    for count in itertools.count():
+        space = Space(2)
+        old = space.save(lost)
+        space.mount(lost, doubt=Doubt.LOST)
+        operator = Coordinator(space, 3 - lost, down={lost} - {1})
+        steps = operator.steps(write_off.write_off(operator, [lost], 1))
+        next(each for each in steps if space.of(3 - lost).trust.ballot)
+        list(itertools.islice(steps, count))
+        if space.of(3 - lost).shards.version:
+            break
+        new = space.trees[lost], space.supervisors[lost]
+        space.mount(lost, old)
+        Coordinator(space, lost).perform(procedure, (), 0)
+        space.trees[lost], space.supervisors[lost] = new
+        with pytest.raises(Refused):
+            list(steps)
+        with suppress(Refused, Conflict):
+            Coordinator(space, 1, down={lost} - {1}).check()
+        assert (space.of(lost).trust.doubt, space.of(1).shards.groups) == (Doubt.LOST, [1, 2])
+    assert count > 4
+
+
+def test_a_root_that_gets_its_volume_back_after_the_wait_is_not_reported_as_written_off():
+    """Its operator would then throw away the directories that are in use."""
     space = Space(2)
-    old = space.save(lost)
-    space.mount(lost, doubt=Doubt.LOST)
-    operator, waits = Coordinator(space, 3 - lost, down={lost} - {1}), []
-    steps = operator.steps(write_off.write_off(operator, [lost], 1, waits.append))
-    next(request for _, request in steps if waits and request.opcode == OpCode.RECONCILE)
-    space.mount(lost, old)
-    space.reconcile()
-    space.mount(lost, doubt=Doubt.LOST)
-    with pytest.raises(Refused, match=f"the other groups reach group {lost}"):
-        list(steps)
+    old = space.save(1)
+    space.mount(1, doubt=Doubt.LOST)
+    operator = Coordinator(space, 2)
+    ballot, _ = operator.perform(reconciling.gather_promises, [], 1)
+    space.mount(1, old)
+    with pytest.raises(Refused, match="group 1 is up and has data"):
+        operator.perform(write_off._take_out, [1], [], ballot)
+
+
+def test_written_off_groups_do_not_watch_only_each_other_while_the_root_is_down():
+    """Group 4 is the only one that can tell them."""
+    space = Space(5)
+    space.reconcile(lost=[2, 3, 5])
+    for number in (5, 3, 2, 5):
+        Coordinator(space, number, down=[1]).check()
+    assert {space.of(each).trust.doubt for each in (2, 3, 5)} == {Doubt.WRITTEN_OFF}

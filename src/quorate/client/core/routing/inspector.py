@@ -55,10 +55,10 @@ class Inspector:
 
         Args:
             own: the leader's report of its group.
-            is_suspect: what that node heard at its start does not fit its group.
+            is_suspect: what that node heard before it had a leader does not fit its group.
         """
         if is_suspect or own.doubt or own.ballot or not (yield from self._is_in_step(own)):
-            answers = yield from reconciling.survey(self._context)
+            answers = yield from reconciling.survey(self._context, own=self._group)
             raise_if_failed(self._group, answers[self._group])
             if done := (yield from self._mend(answers, is_suspect=is_suspect)):
                 return done
@@ -71,8 +71,10 @@ class Inspector:
         groups = own.details.shards.groups
         watched = groups[1:] if self._group == ROOT_GROUP else [ROOT_GROUP]
         answers = yield from reconciling.ask_reports(self._context, watched, is_whole=False)
-        if not reports_in(answers) and self._group != ROOT_GROUP:  # the next one stands in
-            watched = [each for each in groups[1:] if each != self._group][:1]
+        # The next one stands in for a silent root. In a ring, no few groups watch only each other.
+        ring = sorted({*groups} - {*watched, self._group}, key=lambda n: (n < self._group, n))
+        while ring and not reports_in(answers):
+            watched = [ring.pop(0)]
             answers = yield from reconciling.ask_reports(self._context, watched, is_whole=False)
         return all(
             each.is_pledged

@@ -94,13 +94,16 @@ def reports_in(answers: Answers) -> Reports:
     return {group: each for group, each in answers.items() if isinstance(each, GroupReport)}
 
 
-def survey(context: Context, lost: Collection[int] = ()) -> Procedure[Answers]:
-    """Ask all groups but the ``lost`` ones, also those that only the others know of."""
+def survey(context: Context, lost: Collection[int] = (), own: int = 0) -> Procedure[Answers]:
+    """Ask all groups but the ``lost`` ones, also those that only the others know of.
+
+    A supervisor names its ``own`` group, since its client forgets one that is out of the map.
+    """
     answers: Answers = {}
     # A map from before an ``add`` lacks groups that the settings may name.
     named = [group for group, each in context.directory.items() if not each.version]
     later = [group for group in named if group > context.shards.last_group]
-    wanted = {context.entry_group, *context.shards.groups, *later}
+    wanted = {own or context.entry_group, *context.shards.groups, *later}
     while missing := sorted(wanted - {*answers, *lost}):
         answers |= yield from ask_reports(context, missing, is_whole=True)
         if reports := reports_in(answers):
@@ -149,9 +152,41 @@ def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) ->
         Refused: it needs an operator.
     """
     ballot, groups = yield from gather_promises(context, lost, emptied)
-    reports = _members((yield from ask_reports(context, groups, is_whole=True)), lost, emptied)
-    if any(each.ballot != ballot for each in reports.values()):
-        raise _outbid()
+    yield from install(context, ballot, groups, lost, emptied)
+
+
+def gather_promises(
+    context: Context, lost: Collection[int], emptied: int
+) -> Procedure[tuple[int, list[int]]]:
+    """The first half of ``reconcile``; returns the ballot, and the groups that will have the map.
+
+    It leaves the emptied group out: with its promise, any supervisor could let it serve.
+    """
+    reports = _members((yield from survey(context, lost)), lost, emptied)
+    ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
+    if not any(map(is_sound, reports.values())):
+        ballot += _BLIND_VERSIONS
+    ballot += is_veto(ballot)
+    body = _promise(ballot, _namespace_of(reports), reports, lost)
+    for is_harmed in (False, True):
+        asked = [n for n, each in reports.items() if bool(each.doubt) == is_harmed and n != emptied]
+        yield from _tell(context, asked, Step.PROMISE, body)
+    return ballot, list(reports)
+
+
+def install(
+    context: Context, ballot: int, groups: list[int], lost: Collection[int], emptied: int
+) -> Procedure[None]:
+    """The second half of ``reconcile``; raises ``Conflict`` if another ballot has come between."""
+    while True:
+        reports = _members((yield from ask_reports(context, groups, is_whole=True)), lost, emptied)
+        unbound = [group for group, each in reports.items() if each.ballot != ballot]
+        if not unbound:
+            break
+        if unbound != [emptied]:
+            raise _outbid()
+        body = _promise(ballot, _namespace_of(reports), reports, lost)
+        yield from _tell(context, unbound, Step.PROMISE, body)
     shards = next_map(reports, lost, ballot)
     # The settings of an emptied root may name no other group.
     directory = {
@@ -160,40 +195,21 @@ def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) ->
         if each.version or emptied
     }
     body = encode_map(shards) + encode_directory(directory) + encode_acls(_acls_of(reports))
-    yield from _tell(context, list(reports), Step.INSTALL, body)
+    yield from _tell(context, [each for each in reports if each != emptied], Step.INSTALL, body)
+    if emptied:  # last, since only the others can have heard from its old nodes
+        yield from _tell(context, [emptied], Step.INSTALL, body)
 
 
-def gather_promises(
-    context: Context, lost: Collection[int], emptied: int, *, is_early: bool = False
-) -> Procedure[tuple[int, list[int]]]:
-    """The first half of ``reconcile``; returns the ballot, and the groups that will have the map.
-
-    ``is_early`` leaves the emptied group out: with its promise, any supervisor could let it serve.
-    """
-    reports = _members((yield from survey(context, lost)), lost, emptied)
-    ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
-    if not any(map(is_sound, reports.values())):
-        ballot += _BLIND_VERSIONS
-    ballot += is_veto(ballot)
-    harmed = [group for group, each in reports.items() if each.doubt]
-    body = _promise(ballot, _namespace_of(reports), [*harmed, *lost])
-    yield from _tell(context, [each for each in reports if each not in harmed], Step.PROMISE, body)
-    yield from _tell(
-        context, [it for it in harmed if not is_early or it != emptied], Step.PROMISE, body
-    )
-    return ballot, list(reports)
-
-
-def _promise(ballot: int, namespace: bytes, harmed: list[int]) -> bytes:
+def _promise(ballot: int, namespace: bytes, reports: Reports, lost: Collection[int] = ()) -> bytes:
+    harmed = [*(group for group, each in reports.items() if each.doubt), *lost]
     return LONG.pack(ballot) + encode_buffer(namespace) + encode_buffer(bytes(harmed))
 
 
 def vetoes(context: Context, reports: Reports, group: int) -> list[Send]:
     """Outbid the promises that leave out this sound group, since they may be for its write-off."""
     own = reports[group]
-    harmed = [number for number, each in reports.items() if each.doubt]
     return [
-        step(context, number, Step.PROMISE, _promise(each.ballot + 1, own.namespace, harmed))
+        step(context, number, Step.PROMISE, _promise(each.ballot + 1, own.namespace, reports))
         for number, each in reports.items()
         if is_sound(own) and each.namespace == own.namespace
         if each.ballot > own.reach[1] and not is_veto(each.ballot)
@@ -232,7 +248,9 @@ def _why_not(reports: Reports, group: int, *, is_emptied: bool) -> str:
             "later group is left, restore a backup without --alone"
         )
     if report.doubt == Doubt.LOST:
-        return _why_not_lost(reports, is_given_up=is_emptied or report.ballot > 0)
+        # A later map was made with the old root, and voids the write-off that it has promised.
+        has_consent = report.ballot > 0 and not has_missed(report, rank)
+        return _why_not_lost(reports, is_given_up=is_emptied or has_consent)
     if report.doubt == Doubt.RECOVERED or (is_emptied and report.doubt):
         return ""
     if report.namespace != _namespace_of(reports):

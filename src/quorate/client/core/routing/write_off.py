@@ -11,7 +11,7 @@ from quorate.client.core.routing.procedure import Context, Pause, Procedure, Rol
 from quorate.client.core.routing.reconciling import Reports, reports_in, witness_in
 from quorate.client.errors import ClientClosed, Conflict
 from quorate.errors import Refused, UsageError
-from quorate.protocol.reconciling import Doubt, GroupReport, Loss, describe_shards, is_sound
+from quorate.protocol.reconciling import Doubt, Loss, describe_shards, is_sound
 from quorate.protocol.shards import ROOT_GROUP
 
 _ROOT_REMEDY: Final = "restore it or start it with --empty-data lost, and publish new addresses"
@@ -62,28 +62,14 @@ def write_off(
         yield from _require_stopped(context, groups)
         # A supervisor that reaches all groups completes a promise that is left open. So the other
         # groups veto the write-off of one that only the operator cannot reach.
-        ballot, _ = yield from reconciling.gather_promises(
-            context, lost, _emptied(groups), is_early=True
-        )
+        ballot, _ = yield from reconciling.gather_promises(context, lost, _emptied(groups))
         if not lease_ms and (stakes := (yield from stakes_of(context, groups))):
             raise Refused(f"nothing is written off, since that would now lose {stakes[0]}")
         yield from await_leases(context, groups, context.now_ms + lease_ms, on_wait)
-        for report in (yield from _survivors(context, lost)).values():
-            if report.reach[1] > ballot:
-                _require_taken_out(report, groups)
         yield from _take_out(context, groups, lost, ballot)
     known = [loss for each in before.values() for loss in each.details.losses]
     after = (yield from _survivors(context, lost)).values()
     return [loss for each in after for loss in each.details.losses if loss not in known]
-
-
-def _require_taken_out(report: GroupReport, groups: Collection[int]) -> None:
-    if up := {*groups} & {*report.details.shards.groups}:
-        raise Refused(
-            f"the other groups reach group {' or '.join(map(str, sorted(up)))}, so nothing is "
-            "written off. Stop its old nodes for good; or keep them, and publish their addresses "
-            "again if you have published others"
-        )
 
 
 def _emptied(groups: Collection[int]) -> int:
@@ -113,13 +99,7 @@ def _take_out(
 ) -> Procedure[None]:
     for tries_left in reversed(range(_TRIES)):
         try:
-            # Between two tries, a group may return and get a map. One that the emptied root has not
-            # agreed to was made with the old root.
-            reports = (yield from _survivors(context, lost)).values()
-            agreed = min(each.reach[1] for each in reports)
-            for report in [each for each in reports if each.rank[1] > ballot]:
-                _require_taken_out(report, groups if report.rank[1] > agreed else lost)
-            yield from reconciling.reconcile(context, lost, _emptied(groups))
+            yield from _try_taking_out(context, groups, lost, ballot)
         except Conflict:
             if not tries_left:
                 raise
@@ -127,6 +107,27 @@ def _take_out(
             yield from _require_stopped(context, lost)
         else:
             return
+
+
+def _try_taking_out(
+    context: Context, groups: Collection[int], lost: list[int], ballot: int
+) -> Procedure[None]:
+    """Only the ballot from before the wait gives up data, so a veto is never outbid."""
+    reports = yield from _survivors(context, lost)
+    members = witness_in(reports).details.shards.groups
+    left = [each for each in sorted(groups) if each in members]
+    is_decided = not left or (left == [ROOT_GROUP] and reports[ROOT_GROUP].reach[1] >= ballot)
+    if is_decided:  # any supervisor would do the rest
+        yield from reconciling.reconcile(context, lost)
+    elif all(each.reach[1] <= ballot for each in reports.values()):
+        _require_no_data({each: reports[each] for each in left if each in reports})
+        yield from reconciling.install(context, ballot, list(reports), lost, _emptied(groups))
+    else:
+        raise Refused(
+            f"the other groups reach group {' or '.join(map(str, left))}, so nothing is "
+            "written off. Stop its old nodes for good; or keep them, and publish their addresses "
+            "again if you have published others"
+        )
 
 
 def _survivors(context: Context, lost: list[int]) -> Procedure[Reports]:
@@ -146,6 +147,10 @@ def _require_stopped(context: Context, groups: Collection[int]) -> Procedure[Non
     answers = yield from reconciling.ask_reports(context, groups, is_whole=True)
     if context.is_closing:
         raise ClientClosed("the client was closed")
-    for group, report in reports_in(answers).items():
+    _require_no_data(reports_in(answers))
+
+
+def _require_no_data(reports: Reports) -> None:
+    for group, report in reports.items():
         if is_sound(report) or report.is_pledged or report.doubt == Doubt.RECOVERED:
             raise Refused(f"group {group} is up and has data, so nothing is written off")
