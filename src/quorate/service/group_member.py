@@ -109,18 +109,20 @@ class GroupMember:
         group = self._tree.state.group
         return group is not None and other.namespace == group.namespace
 
-    def why_refused(self, password: bytes) -> str:
+    def why_refused(self, password: bytes, *, is_read_only: bool = False) -> str:
         """Why a client gets no session, or empty. A supervisor shows the secret only later."""
         if password == OWN_SUPERVISOR or password.endswith(SUPERVISOR_SUFFIX):
             return self.why_misplaced()
-        return self.why_not_serving() or (_NOT_ADDED if self.awaits_adding else "")
+        reason = self.why_not_serving(is_read_only=is_read_only)
+        return reason or (_NOT_ADDED if self.awaits_adding else "")
 
-    def why_not_serving(self) -> str:
+    def why_not_serving(self, *, is_read_only: bool = False) -> str:
         """What is wrong with this node's settings, or with its group; empty if nothing is."""
         group, reason = self._tree.state.group, self.why_misplaced()
         if reason or group is None:
             return reason
-        return describe_doubt(group) or describe_suspicion(self._tree.state, self.heard)
+        heard = [] if is_read_only else self.heard  # such a session accepts that its node lags
+        return describe_doubt(group) or describe_suspicion(self._tree.state, heard)
 
     @property
     def is_suspect(self) -> bool:

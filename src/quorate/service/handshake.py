@@ -116,11 +116,12 @@ class Handshakes:
         )
         self._connections.handshake_due_ms.pop(client.number, None)
         seen = request.last_zxid_seen
-        if why_not := self._group.why_refused(request.password):
+        is_read_only = self._availability.read_only.accepts(request, self._tree.zxid)
+        if why_not := self._group.why_refused(request.password, is_read_only=is_read_only):
             self._connections.close(client, "this node is not in its group", why_not)
         elif request.session_id and self.is_skipped is not None and self.is_skipped(seen):
             self._refuse_lost_history(client, seen)
-        elif self._availability.read_only.accepts(request, self._tree.zxid):
+        elif is_read_only:
             self._connect_read_only(client, request)
         elif request.password == OWN_RELAY:
             self._connections.close(client, "it asks for read-only mode, which is not on")
@@ -211,7 +212,8 @@ class Handshakes:
     def finish(self, client: Client, session: Session) -> None:
         """Answer the handshake and the requests pipelined behind it."""
         assert client.session is None
-        if why_not := self._group.why_refused(session.password):  # the log has brought a doubt
+        # The log may have brought a doubt meanwhile.
+        if why_not := self._group.why_refused(session.password, is_read_only=client.is_read_only):
             self._connections.close(client, "this node is not in its group", why_not)
             return
         client.session = session

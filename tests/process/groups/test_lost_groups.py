@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
+from kazoo.client import KazooClient
 
 import quorate
 from quorate.cli import regroup
@@ -458,14 +459,25 @@ def test_groups_that_were_only_paused_stop_after_their_write_off(tmp_path, lost)
 
 
 def test_a_node_without_a_majority_learns_that_its_group_is_written_off(tmp_path):
-    """It serves nobody when a second node returns, although no other group is up to stop it."""
-    with Groups(tmp_path, size=2, options=SHORT_LEASES, kind=Cluster) as groups:
+    """It serves nobody when a second node returns, although no other group is up to stop it.
+
+    Read-only sessions go on until then, since they accept stale data.
+    """
+    options = [*SHORT_LEASES, "--read-only", "on"]
+    with Groups(tmp_path, size=2, options=options, kind=Cluster) as groups:
         groups.start()
         with quorate.connect_sync(groups.servers) as client:
             place_accounts(client)
         running, returning = groups[2].nodes.values()
         returning.kill()
         operate(groups, "groups", "remove", 2, "--lost", "--force")
+        reader = KazooClient(groups[2].servers, read_only=True)
+        reader.start(PATIENCE)
+        try:
+            assert reader.get("/b")[0] == b"old"
+        finally:
+            reader.stop()
+            reader.close()
         groups[1].kill_all()
         returning.start()
         wait_until(lambda: running.status()["leader"], PATIENCE, "a leader")
