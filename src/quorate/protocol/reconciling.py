@@ -8,7 +8,8 @@ report in place of the roster; an earlier release ignores the body.
 
     confirm     nothing
     accuse      int doubt | rank
-    promise     long ballot | buffer namespace | buffer groups that have lost data
+    promise     long ballot | long former ballot | buffer namespace
+                | buffer groups that have lost data
     install     shard map | directory | acls
 
     report      int doubt | buffer namespace | rank | reach | long ballot | int groups heard

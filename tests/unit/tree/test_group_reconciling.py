@@ -410,7 +410,8 @@ def test_a_group_that_has_returned_at_any_step_is_not_written_off(lost, procedur
     assert count > 4
 
 
-def test_a_root_that_gets_its_volume_back_after_the_wait_is_not_reported_as_written_off():
+@pytest.mark.parametrize("is_reconciled", [False, True])
+def test_a_root_that_has_its_volume_again_is_not_reported_as_written_off(is_reconciled):
     """Its operator would then throw away the directories that are in use."""
     space = Space(2)
     old = space.save(1)
@@ -418,6 +419,8 @@ def test_a_root_that_gets_its_volume_back_after_the_wait_is_not_reported_as_writ
     operator = Coordinator(space, 2)
     ballot, _ = operator.perform(reconciling.gather_promises, [], 1)
     space.mount(1, old)
+    if is_reconciled:
+        space.reconcile()
     with pytest.raises(Refused, match="group 1 is up and has data"):
         operator.perform(write_off._take_out, [1], [], ballot)
 
@@ -429,3 +432,44 @@ def test_written_off_groups_do_not_watch_only_each_other_while_the_root_is_down(
     for number in (5, 3, 2, 5):
         Coordinator(space, number, down=[1]).check()
     assert {space.of(each).trust.doubt for each in (2, 3, 5)} == {Doubt.WRITTEN_OFF}
+
+
+@pytest.mark.parametrize(("lost", "doubt"), [(1, Doubt.BEHIND), (2, Doubt.WRITTEN_OFF)])
+def test_a_survey_from_before_a_write_off_gives_the_old_nodes_no_promise(lost, doubt):
+    """With a ballot above the new map, they would seem to have missed nothing."""
+    space = Space(3)
+    old = space.save(lost)
+    space.mount(lost, doubt=Doubt.LOST)
+    operator, plan = Coordinator(space, 3), ([], 1) if lost == 1 else ([2], 0)
+    ballot, groups = operator.perform(reconciling.gather_promises, *plan)
+    new = space.save(lost)
+    space.mount(lost, old)
+    steps = operator.steps(reconciling.reconcile(operator))
+    next(each for _, each in steps if each.opcode == OpCode.RECONCILE)
+    space.mount(lost, new)
+    operator.perform(reconciling.install, ballot, groups, *plan)
+    space.mount(lost, old)
+    with suppress(Conflict):
+        list(steps)
+    Coordinator(space, lost, down=[3]).check()
+    assert space.of(lost).trust.doubt == doubt
+
+
+def test_a_promise_that_only_the_old_nodes_got_does_not_cover_the_map_of_their_replacement():
+    """Nobody else knows that ballot, so the next one must leave room for it."""
+    space = Space(3)
+    backup = space.save(2)
+    space.recover(3, space.save(3))
+    supervisor = Coordinator(space, 3)
+    steps = supervisor.steps(reconciling.reconcile(supervisor))
+    next(each for _, each in steps if each.opcode == OpCode.RECONCILE)
+    supervisor.down = [1]
+    with pytest.raises(Unreachable):
+        list(steps)
+    old = space.save(2)
+    space.recover(2, backup)
+    space.reconcile()
+    space.mount(2, old)
+    with pytest.raises(Refused, match="group 2 is empty or on an old volume"):
+        Coordinator(space, 2).check()
+    assert space.of(2).trust.doubt == Doubt.BEHIND

@@ -146,12 +146,13 @@ def _accuse(state: State, group: Group, doubt: int, rank: Rank) -> None:
 
 
 def _promise(state: State, group: Group, txn: Transaction, reader: Reader) -> None:
-    ballot, namespace, harmed = reader.int64(), reader.string(), reader.string()
+    ballot, former = reader.int64(), reader.int64()
+    namespace, harmed = reader.string(), reader.string()
     if not _reach_of(group)[1] < ballot < _BALLOT_MAX:
         raise Refused(ErrorCode.BAD_VERSION)
     trust = group.trust
-    if bool(trust.doubt) != (group.number in harmed):  # the coordinator's view is outdated
-        raise Refused(ErrorCode.BAD_VERSION)
+    if trust.ballot != former or bool(trust.doubt) != (group.number in harmed):
+        raise Refused(ErrorCode.BAD_VERSION)  # the coordinator's view is outdated
     trust.ballot = ballot
     if trust.doubt:
         group.namespace = namespace

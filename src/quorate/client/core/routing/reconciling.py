@@ -48,6 +48,9 @@ from quorate.protocol.zookeeper import OpCode
 
 STEP_MS: Final = 3_000
 _POLL_MS: Final = 100
+_VERSIONS_PER_LOSS: Final = 1_000
+"""Room for the ballots of earlier tries, which only a group's old nodes may have promised."""
+
 _BLIND_VERSIONS: Final = 1_000_000
 """Without a sound group nobody knows the highest version, which clients keep."""
 
@@ -163,15 +166,24 @@ def gather_promises(
     It leaves the emptied group out: with its promise, any supervisor could let it serve.
     """
     reports = _members((yield from survey(context, lost)), lost, emptied)
-    ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
-    if not any(map(is_sound, reports.values())):
-        ballot += _BLIND_VERSIONS
-    ballot += is_veto(ballot)
-    body = _promise(ballot, _namespace_of(reports), reports, lost)
-    for is_harmed in (False, True):
-        asked = [n for n, each in reports.items() if bool(each.doubt) == is_harmed and n != emptied]
+    ballot, namespace = _next_ballot(reports, lost), _namespace_of(reports)
+    # Open ballots go first: a group that they left out may promise only once they are void.
+    turns = {group: (each.ballot, not each.doubt) for group, each in reports.items()}
+    for turn in sorted({*turns.values()}, reverse=True):
+        asked = [group for group in turns if turns[group] == turn and group != emptied]
+        body = _promise(ballot, turn[0], namespace, _harmed(reports, lost))
         yield from _tell(context, asked, Step.PROMISE, body)
     return ballot, list(reports)
+
+
+def _next_ballot(reports: Reports, lost: Collection[int]) -> int:
+    """One above all that any nodes may have agreed to, also the old nodes of the harmed groups."""
+    version = max(each.rank[1] for each in reports.values())
+    ballot = max(each.reach[1] for each in reports.values()) + 2  # a lost group may be one ahead
+    ballot = max(ballot, version + _VERSIONS_PER_LOSS * len(_harmed(reports, lost)))
+    if not any(map(is_sound, reports.values())):
+        ballot += _BLIND_VERSIONS
+    return ballot + is_veto(ballot)
 
 
 def install(
@@ -185,7 +197,8 @@ def install(
             break
         if unbound != [emptied]:
             raise _outbid()
-        body = _promise(ballot, _namespace_of(reports), reports, lost)
+        former = reports[emptied].ballot
+        body = _promise(ballot, former, _namespace_of(reports), _harmed(reports, lost))
         yield from _tell(context, unbound, Step.PROMISE, body)
     shards = next_map(reports, lost, ballot)
     # The settings of an emptied root may name no other group.
@@ -200,19 +213,24 @@ def install(
         yield from _tell(context, [emptied], Step.INSTALL, body)
 
 
-def _promise(ballot: int, namespace: bytes, reports: Reports, lost: Collection[int] = ()) -> bytes:
-    harmed = [*(group for group, each in reports.items() if each.doubt), *lost]
-    return LONG.pack(ballot) + encode_buffer(namespace) + encode_buffer(bytes(harmed))
+def _harmed(reports: Reports, lost: Collection[int] = ()) -> bytes:
+    return bytes([*(group for group, each in reports.items() if each.doubt), *lost])
+
+
+def _promise(ballot: int, former: int, namespace: bytes, harmed: bytes) -> bytes:
+    return LONG.pack(ballot) + LONG.pack(former) + encode_buffer(namespace) + encode_buffer(harmed)
 
 
 def vetoes(context: Context, reports: Reports, group: int) -> list[Send]:
     """Outbid the promises that leave out this sound group, since they may be for its write-off."""
-    own = reports[group]
+    own, harmed = reports[group], _harmed(reports)
     return [
-        step(context, number, Step.PROMISE, _promise(each.ballot + 1, own.namespace, reports))
-        for number, each in reports.items()
-        if is_sound(own) and each.namespace == own.namespace
-        if each.ballot > own.reach[1] and not is_veto(each.ballot)
+        step(
+            context, number, Step.PROMISE, _promise(it.ballot + 1, it.ballot, it.namespace, harmed)
+        )
+        for number, it in reports.items()
+        if is_sound(own) and it.namespace == own.namespace
+        if it.ballot > own.reach[1] and not is_veto(it.ballot)
     ]
 
 

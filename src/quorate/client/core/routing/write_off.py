@@ -97,9 +97,19 @@ def await_leases(
 def _take_out(
     context: Context, groups: Collection[int], lost: list[int], ballot: int
 ) -> Procedure[None]:
+    """Only the ballot from before the wait gives up data, so a veto is never outbid."""
+    has_begun = False
     for tries_left in reversed(range(_TRIES)):
         try:
-            yield from _try_taking_out(context, groups, lost, ballot)
+            reports = yield from _survivors(context, lost)
+            left = sorted({*groups} & {*witness_in(reports).details.shards.groups})
+            has_root_promised = has_begun and reports[ROOT_GROUP].reach[1] >= ballot
+            if not left or (left == [ROOT_GROUP] and has_root_promised):
+                yield from reconciling.reconcile(context, lost)  # as any supervisor would
+            else:
+                _require_no_veto(reports, left, ballot)
+                has_begun = True
+                yield from reconciling.install(context, ballot, [*reports], lost, _emptied(groups))
         except Conflict:
             if not tries_left:
                 raise
@@ -109,22 +119,11 @@ def _take_out(
             return
 
 
-def _try_taking_out(
-    context: Context, groups: Collection[int], lost: list[int], ballot: int
-) -> Procedure[None]:
-    """Only the ballot from before the wait gives up data, so a veto is never outbid."""
-    reports = yield from _survivors(context, lost)
-    members = witness_in(reports).details.shards.groups
-    left = [each for each in sorted(groups) if each in members]
-    is_decided = not left or (left == [ROOT_GROUP] and reports[ROOT_GROUP].reach[1] >= ballot)
-    if is_decided:  # any supervisor would do the rest
-        yield from reconciling.reconcile(context, lost)
-    elif all(each.reach[1] <= ballot for each in reports.values()):
-        _require_no_data({each: reports[each] for each in left if each in reports})
-        yield from reconciling.install(context, ballot, list(reports), lost, _emptied(groups))
-    else:
+def _require_no_veto(reports: Reports, groups: list[int], ballot: int) -> None:
+    _require_no_data({each: reports[each] for each in groups if each in reports})
+    if any(each.reach[1] > ballot for each in reports.values()):
         raise Refused(
-            f"the other groups reach group {' or '.join(map(str, left))}, so nothing is "
+            f"the other groups reach group {' or '.join(map(str, groups))}, so nothing is "
             "written off. Stop its old nodes for good; or keep them, and publish their addresses "
             "again if you have published others"
         )
