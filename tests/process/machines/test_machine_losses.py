@@ -7,6 +7,8 @@ import sys
 import pytest
 
 from quorate import connect_sync
+from quorate.cli.ask import read_page, request
+from quorate.cluster.addresses import Address
 from support.harness import PATIENCE, quorate_command, run_quorate, wait_until
 from support.machines import Machines
 
@@ -57,6 +59,16 @@ def offer(machines, name, number, node, *command):
     member = f"{node}={machines.hosts[name]}:{machines.port + 99 + number}"
     target = machines.directory / name / f"restored-group-{number}"
     operate(machines, *command, target, "--id", node, "--cluster", member)
+
+
+def wait_leaderless(machines, name, number):
+    """`cluster recover` refuses until a leader has noticed the loss of its majority."""
+    admin = Address(machines.hosts[name], machines.port + 199 + number)
+
+    def has_none():
+        return not read_page(request(admin, "GET", "/status", PATIENCE)[1])["leader"]
+
+    wait_until(has_none, PATIENCE, "the leader to step down")
 
 
 def wait_set_aside(machines, name, what):
@@ -122,6 +134,7 @@ def test_groups_are_recovered_from_the_only_machine_that_is_left(tmp_path):
         machines.wipe("m3")
         machines.start("m2", "m3")
         for number in (1, 2):
+            wait_leaderless(machines, "m1", number)
             (survivor,) = (tmp_path / "m1").glob(f"group-{number}-*")
             copy = shutil.copytree(survivor, tmp_path / survivor.name)
             recover = ("cluster", "recover", copy, "--force", "--yes", "--to")
