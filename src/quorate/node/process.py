@@ -213,11 +213,7 @@ def _run(
             if settings.group is not None:
                 await _unless_stopped(partial(_hear_other_groups, settings, node), owner)
             await _unless_stopped(node.listen, owner)
-            with (
-                owner.serving(node),
-                _confirming(settings, node, disk, security),
-                _hearing_other_groups(settings, node),
-            ):
+            with owner.serving(node), _checking(settings, node, disk, security):
                 return await node.run()
 
         with _profiling(settings.profile):
@@ -290,22 +286,13 @@ async def _hear_other_groups(settings: NodeSettings, node: Node) -> None:
         node.server.control(heard)
 
 
-@contextlib.contextmanager
-def _hearing_other_groups(settings: NodeSettings, node: Node) -> Iterator[None]:
+async def _keep_hearing(settings: NodeSettings, node: Node) -> None:
     """Ask them again while there is no leader: the group may be written off, and then get one."""
-
-    async def keep_hearing() -> None:
-        while settings.group is not None:
-            await asyncio.sleep(_HEAR_SECONDS)
-            if not node.server.replica.leadership.leader:
-                with contextlib.suppress(QuorateError, OSError):  # a certificate is being replaced
-                    await _hear_other_groups(settings, node)
-
-    task = asyncio.create_task(keep_hearing())
-    try:
-        yield
-    finally:
-        task.cancel()
+    while True:
+        await asyncio.sleep(_HEAR_SECONDS)
+        if not node.server.replica.leadership.leader:
+            with contextlib.suppress(QuorateError, OSError):  # a certificate is being replaced
+                await _hear_other_groups(settings, node)
 
 
 def _work(
@@ -363,18 +350,18 @@ async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], owner: Ow
 
 
 @contextlib.contextmanager
-def _confirming(
-    settings: NodeSettings, node: Node, disk: Disk, security: Security
-) -> Iterator[None]:
-    """With ``--id auto``, find out beside the running node whether it still is a member."""
-    if not settings.is_id_auto:
-        yield
-        return
-    task = asyncio.ensure_future(_confirm(settings, node, disk, security))
+def _checking(settings: NodeSettings, node: Node, disk: Disk, security: Security) -> Iterator[None]:
+    """Find out beside the running node whether it was removed, or its group written off."""
+    tasks = []
+    if settings.is_id_auto:
+        tasks.append(asyncio.create_task(_confirm(settings, node, disk, security)))
+    if settings.group is not None:
+        tasks.append(asyncio.create_task(_keep_hearing(settings, node)))
     try:
         yield
     finally:
-        task.cancel()
+        for task in tasks:
+            task.cancel()
 
 
 async def _confirm(settings: NodeSettings, node: Node, disk: Disk, security: Security) -> None:
