@@ -2,6 +2,7 @@
 
 import itertools
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
@@ -112,6 +113,11 @@ class Coordinator(TreeMover):
     def perform(self, procedure, *arguments):
         list(self.steps(procedure(self, *arguments)))
         return self.result
+
+    def give_up_root(self, lost=()):
+        """The two halves of a write-off, without its wait."""
+        ballot, groups = self.perform(reconciling.gather_promises, lost, 1)
+        self.perform(reconciling.install, ballot, groups, lost, 1)
 
     def check(self):
         """For long enough to lose its patience."""
@@ -339,7 +345,7 @@ def test_only_the_operator_lets_an_emptied_root_serve(doubt, founders, has_chang
     with suppress(Unreachable):
         Coordinator(space, 1, down=[3]).check()
     assert space.of(1).trust.doubt == doubt
-    operator.perform(reconciling.reconcile, (), 1)
+    operator.give_up_root()
     assert not space.of(1).trust.doubt
 
 
@@ -350,7 +356,7 @@ def test_a_lost_root_needs_a_group_with_data():
     space.mount(2)
     Coordinator(space, 2).check()
     with pytest.raises(Refused, match="no group with data"):
-        Coordinator(space, 2).perform(reconciling.reconcile, (), 1)
+        Coordinator(space, 2).give_up_root()
 
 
 def test_the_map_of_a_lost_root_does_not_replace_that_of_a_recovered_group():
@@ -363,8 +369,8 @@ def test_the_map_of_a_lost_root_does_not_replace_that_of_a_recovered_group():
     space.mount(1, doubt=Doubt.LOST)
     operator = Coordinator(space, 2, down=[3, 4])
     with pytest.raises(Conflict, match="group 4 does not answer"):
-        operator.perform(reconciling.reconcile, [3], 1)
-    operator.perform(reconciling.reconcile, [3, 4], 1)
+        operator.give_up_root([3])
+    operator.give_up_root([3, 4])
     assert space.of(2).owns(b"/b")
 
 
@@ -384,7 +390,11 @@ def test_a_group_vetoes_its_write_off_once_although_another_is_dead(is_recovered
 
 @pytest.mark.parametrize(
     ("lost", "procedure"),
-    [(1, reconciling.reconcile), (2, reconciling.reconcile), (2, reconciling.gather_promises)],
+    [
+        (1, reconciling.reconcile),
+        (2, reconciling.reconcile),
+        (2, partial(reconciling.gather_promises, emptied=0)),
+    ],
 )
 def test_a_group_that_has_returned_at_any_step_is_not_written_off(lost, procedure):
     """Not by the command, nor later by the supervisor of its abandoned replacement."""
@@ -400,7 +410,7 @@ def test_a_group_that_has_returned_at_any_step_is_not_written_off(lost, procedur
             break
         new = space.trees[lost], space.supervisors[lost]
         space.mount(lost, old)
-        Coordinator(space, lost).perform(procedure, (), 0)
+        Coordinator(space, lost).perform(procedure, ())
         space.trees[lost], space.supervisors[lost] = new
         with pytest.raises(Refused):
             list(steps)

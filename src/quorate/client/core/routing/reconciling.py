@@ -142,20 +142,19 @@ def _recency(report: GroupReport) -> tuple[bool, Rank]:
     return report.rank[1] > 0, report.rank
 
 
-def reconcile(context: Context, lost: Collection[int] = (), emptied: int = 0) -> Procedure[None]:
+def reconcile(context: Context, lost: Collection[int] = ()) -> Procedure[None]:
     """Install one map in all groups.
 
     Args:
         context: a router whose sessions have the identity ``supervisor``.
         lost: groups to take out. The caller has waited for their leases.
-        emptied: a group that goes on with whatever it has. Likewise.
 
     Raises:
         Conflict: it may succeed later.
         Refused: it needs an operator.
     """
-    ballot, groups = yield from gather_promises(context, lost, emptied)
-    yield from install(context, ballot, groups, lost, emptied)
+    ballot, groups = yield from gather_promises(context, lost, emptied=0)
+    yield from install(context, ballot, groups, lost, emptied=0)
 
 
 def gather_promises(
@@ -163,7 +162,8 @@ def gather_promises(
 ) -> Procedure[tuple[int, list[int]]]:
     """The first half of ``reconcile``; returns the ballot, and the groups that will have the map.
 
-    It leaves the emptied group out: with its promise, any supervisor could let it serve.
+    ``emptied`` is a group that will go on with whatever it has, or 0. It promises only in
+    ``install``, after the wait for its leases, since any supervisor could then let it serve.
     """
     reports = _members((yield from survey(context, lost)), lost, emptied)
     ballot, namespace = _next_ballot(reports, lost), _namespace_of(reports)
