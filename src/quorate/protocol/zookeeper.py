@@ -91,6 +91,9 @@ class OpCode(IntEnum):
     EXCHANGE = 0x71750080
     CHANGES = 0x71750081
     RELAY = 0x71750082
+    # quorate extensions for the access policy, see access.py
+    SET_ACCESS = 0x71750090
+    GET_ACCESS = 0x71750091
 
 
 WRITES: Final = frozenset(
@@ -123,6 +126,7 @@ WRITES: Final = frozenset(
         OpCode.TURN,
         OpCode.END_TURN,
         OpCode.EXCHANGE,
+        OpCode.SET_ACCESS,
     }
 )
 """Requests that go through the log."""
@@ -148,6 +152,7 @@ READS: Final = frozenset(
         OpCode.PENDING,
         OpCode.IN_VIEW,
         OpCode.CHANGES,
+        OpCode.GET_ACCESS,
     }
 )
 """Requests that one replica answers from its own tree."""

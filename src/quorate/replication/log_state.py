@@ -87,6 +87,9 @@ LEVEL_WITH_EPHEMERALS_MAX: Final = 3
 LEVEL_WITH_AMENDMENTS: Final = 3
 """From this level on, a group pins paths and ends spreads (``tree/group/amendments.py``)."""
 
+LEVEL_WITH_ACCESS: Final = 3
+"""From this level on, a tree may have an access policy (``tree/gate.py``)."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

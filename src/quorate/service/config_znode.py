@@ -34,8 +34,8 @@ from quorate.protocol.members_text import (
 from quorate.protocol.zookeeper import OpCode, encode_request
 from quorate.service.batch import Frames, Open
 from quorate.service.settings import ServiceSettings
+from quorate.tree.paths import CONFIG
 from quorate.tree.sessions import Session
-from quorate.tree.state import CONFIG
 from quorate.tree.tree import Tree
 from quorate.tree.znode import Znode
 

@@ -117,6 +117,10 @@ def may_call(state: State, session: Session, path: bytes, name: bytes) -> bool:
     if path in state.frozen or (state.group is not None and not state.group.owns(path)):
         return False
     znode = state.objects.get(path)
+    if state.is_gated and not state.gate.permits(
+        session, parent_of(path) if znode is None else path, WRITE
+    ):
+        return False
     if znode is not None:
         return bool(znode.instance.name == name) and znode.acl.permits(WRITE, session.identities)
     parent = state.znodes.shown(parent_of(path)) if is_valid_path(path) else None
@@ -146,7 +150,7 @@ def _sets(state: State, session: Session, opcode: int, reader: Reader) -> list[N
         znode = state.objects.get(path)
         if znode is not None and znode.acl.permits(WRITE, session.identities):
             active: ActiveClass = znode.instance.active
-            if state.has_runner(active):
+            if state.has_runner(active) and state.gate.permits(session, path, WRITE):
                 key = set_key(path, active, data or b"")
                 needs.append(Need(key, path, active, data or b"", is_set=True))
     if needs:

@@ -19,7 +19,9 @@ from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.refusal_order import may_follow, note_refused
 from quorate.service.settings import ServiceSettings
 from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
+from quorate.tree.acl import WRITE
 from quorate.tree.once import reply_to_refused
+from quorate.tree.paths import CONFIG
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.tree import Tree
@@ -165,6 +167,7 @@ class RareRequests:
         znode = members_znode(self._tree)
         if not self._reconfigurations.has_outcome(client.number):
             try:
+                self._tree.state.gate.require(session, CONFIG, WRITE)
                 token = self._reconfigurations.begin(session, frame, znode)
             except Refused as refused:
                 client.release_sync()

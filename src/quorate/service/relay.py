@@ -16,7 +16,7 @@ from quorate.protocol.jute import Reader, encode_buffer
 from quorate.protocol.merging import Delta, encode_deltas, read_deltas
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode
 from quorate.tree import merging
-from quorate.tree.acl import WRITE
+from quorate.tree.acl import READ, WRITE
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
@@ -44,6 +44,7 @@ class Relay:
         reader = Reader(frame, REQUEST_HEADER.size)
         path, since, given = reader.string(), reader.int64(), read_deltas(reader)
         known = {(each.replica, each.number): each.revision for each in read_deltas(reader)}
+        state.gate.require(session, path, WRITE if given else READ)
         if state.group is not None and not state.group.owns(path):
             raise Refused(ErrorCode.NO_NODE)
         znode = merging.find(state, session, path)

@@ -57,6 +57,8 @@ def _execute(
         return ErrorCode.OK
     reader = Reader(frame, REQUEST_HEADER.size)
     path, number = reader.string(), reader.int32()
+    if opcode != OpCode.REMOVE_WATCHES and not _is_granted(client, path, tree):
+        return ErrorCode.NO_AUTH
     if opcode == OpCode.ADD_WATCH:
         if number not in _MODES:
             return ErrorCode.MARSHALLING_ERROR
@@ -100,7 +102,10 @@ def _set_watches(
         for path in paths:
             watches.arm(kind, path, client)
             if not _may_watch(client, path, kind, tree):  # its shard has moved; a read says so
-                client.notify(encode_event(EventType.DATA_CHANGED, path))
+                if _is_granted(client, path, tree):
+                    client.notify(encode_event(EventType.DATA_CHANGED, path))
+                else:
+                    watches.withhold(kind, path, client, EventType.DATA_CHANGED)
 
 
 def _tell_or_arm(
@@ -112,7 +117,7 @@ def _tell_or_arm(
     watches: ClientWatches,
     deleted: set[bytes],
 ) -> None:
-    if event == EventType.DELETED:
+    if event == EventType.DELETED and _is_granted(client, path, tree):
         if path not in deleted:
             deleted.add(path)
             client.notify(encode_event(event, path))
@@ -136,4 +141,10 @@ def _may_read(client: Client, path: bytes, tree: Tree) -> bool:
     """Whether the client has READ permission; if not, it gets no event and the watch is armed."""
     acl = tree.acl_of(path)
     assert client.session is not None
-    return acl is None or acl.permits(Permission.READ, client.session.identities)
+    is_permitted = acl is None or acl.permits(Permission.READ, client.session.identities)
+    return is_permitted and _is_granted(client, path, tree)
+
+
+def _is_granted(client: Client, path: bytes, tree: Tree) -> bool:
+    assert client.session is not None
+    return tree.state.gate.permits(client.session, path, Permission.READ)

@@ -115,13 +115,16 @@ READ_ONLY_ACL: Final = Acl((Entry(int(Permission.READ), "world", "anyone"),))
 
 
 def _matches(entry: Entry, identities: Identities) -> bool:
-    if entry.scheme == "world":
-        return True
-    if entry.scheme == "ip":
-        return any(scheme == "ip" and _contains(entry.id, id_) for scheme, id_ in identities)
     if entry.scheme == "sasl" and _SASL_SUPER in identities:
         return True
-    return (entry.scheme, entry.id) in identities
+    return is_named(entry.scheme, entry.id, identities)
+
+
+def is_named(scheme: str, name: str, identities: Identities) -> bool:
+    """Whether this scheme and id stand for one of these identities."""
+    if scheme == "ip":
+        return any(own == "ip" and _contains(name, id_) for own, id_ in identities)
+    return scheme == "world" or (scheme, name) in identities
 
 
 def _contains(expression: str, address: str) -> bool:
@@ -132,7 +135,7 @@ def _contains(expression: str, address: str) -> bool:
         return False
 
 
-def _is_valid(entry: Entry) -> bool:
+def is_valid_entry(entry: Entry) -> bool:
     """Whether an entry of any scheme but ``auth`` is well formed."""
     if entry.scheme == "world":
         return entry.id == "anyone"
@@ -222,7 +225,7 @@ def resolve_acl(
             if not mine:
                 raise Refused(ErrorCode.INVALID_ACL)
             resolved.update((Entry(entry.permissions, scheme, id_), None) for scheme, id_ in mine)
-        elif _is_valid(entry):
+        elif is_valid_entry(entry):
             resolved[entry] = None
         else:
             raise Refused(ErrorCode.INVALID_ACL)

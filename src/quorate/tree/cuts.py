@@ -45,6 +45,7 @@ def apply_cut(
     """``number, wait -> accepted, mark, retry``. It takes no zxid."""
     if state.level < LEVEL_WITH_GROUPS:
         raise Refused(ErrorCode.UNIMPLEMENTED)
+    state.gate.require_some_grant(txn.session)
     reader = Reader(frames, at + 12, stop)
     try:
         number, wait_ms = reader.int64(), reader.int32()

@@ -40,6 +40,7 @@ ABSENT_MAX: Final = 1_000
 
 def find(state: State, session: Session, path: bytes) -> Znode:
     """The znode of a value, if the session may read it; raises ``Refused`` otherwise."""
+    state.gate.require(session, path, READ)
     znode = state.znodes.shown(path)
     if znode is None:
         raise missing(path)
@@ -70,6 +71,7 @@ def apply_exchange(
     reader = Reader(frames, at + 12, stop)
     try:
         path = reader.string()
+        state.gate.require(txn.session, path, WRITE)
         if state.group is not None:
             state.group.admit_change(txn.session, path)
         znode = find(state, txn.session, path)

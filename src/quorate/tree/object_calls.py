@@ -92,6 +92,8 @@ def apply_call(
 ) -> bytes:
     """``path, token, class, ACL, asked -> answer``."""
     path, token, name, acl, asked = parse_call(frames, at + 12, stop)
+    if state.is_gated:
+        state.gate.require(txn.session, path, WRITE)
     if state.group is not None:
         if path in state.znodes:
             state.group.admit_change(txn.session, path)
@@ -258,6 +260,8 @@ class Then(NamedTuple):
 def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None = None) -> bytes:
     """Answer a query; an absent object answers like a new one. If empty, see ``State.deferred``."""
     path, _, name, _, asked = parse_call(frame, at, len(frame))
+    if state.is_gated:
+        state.gate.require(session, path, READ)
     host = state.host
     znode: Stored | None = state.znodes.get(path) if then is None else then.znode
     if not name and asked == DESCRIBE:
@@ -358,6 +362,7 @@ def _new(active: ActiveClass, path: bytes, call: bytes) -> Any:
 def _parent_of_new(state: State, txn: Transaction, path: bytes) -> Znode:
     if not is_valid_path(path) or path.startswith(SYSTEM + b"/"):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    state.gate.require(txn.session, parent_of(path), CREATE)
     parent = state.find(parent_of(path))
     if parent is None:
         txn.is_put_off = True  # the client creates the parents

@@ -143,7 +143,8 @@ def calls_to_try(state: State, znode: ObjectZnode) -> tuple[list[bytes], list[in
     ages: list[tuple[int, int]] = []
     for asked, paths in waiting_calls(state, znode).items():
         children = [state.znodes.shown(each) for each in paths]
-        allowed = [it for it in children if it is not None and may_wait(state, znode, it)]
+        path = paths[0].rpartition(b"/")[0]
+        allowed = [it for it in children if it is not None and may_wait(state, path, znode, it)]
         ages += [(czxid_of(child), len(kinds)) for child in allowed]
         kinds.append(asked)
     return kinds, [index for _, index in sorted(ages)]
@@ -209,7 +210,7 @@ def wake(
             child = state.find(child_path)
             assert child is not None
             answer = WITHDRAWN
-            if not (instance.is_audited or has_runner) or may_wait(state, znode, child):
+            if not (instance.is_audited or has_runner) or may_wait(state, path, znode, child):
                 caller = (child.ephemeral_owner, int(child_path.rpartition(b"-")[2]))
                 if has_runner:
                     answer = _recorded_answer(state, path, instance, asked, caller)
@@ -257,9 +258,12 @@ def _recorded_answer(
     return take_effect(state, path, instance, effect, asked, caller)
 
 
-def may_wait(state: State, znode: ObjectZnode, child: Znode) -> bool:
+def may_wait(state: State, path: bytes, znode: ObjectZnode, child: Znode) -> bool:
     """Whether the session of a parked call still has the rights that it needed."""
-    identities = state.sessions[child.ephemeral_owner].identities
+    session = state.sessions[child.ephemeral_owner]
+    if state.is_gated and not state.gate.permits(session, path, WRITE):
+        return False
+    identities = session.identities
     return znode.acl.permits(WRITE, identities) and znode.acl.permits(READ, identities)
 
 

@@ -16,7 +16,9 @@ from typing import Final, TypeVar
 
 _Value = TypeVar("_Value")
 
+ROOT: Final = b"/"
 SYSTEM: Final = b"/zookeeper"
+CONFIG: Final = b"/zookeeper/config"
 
 _PLAIN: Final = bytes(range(0x20, 0x2E)) + bytes(range(0x30, 0x7F))
 """Printable ASCII except dot and slash: valid anywhere in a name."""

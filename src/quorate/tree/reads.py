@@ -24,11 +24,13 @@ from quorate.protocol.zookeeper import (
     ErrorCode,
     OpCode,
 )
-from quorate.tree import merging, object_calls
+from quorate.tree import access_requests, merging, object_calls
 from quorate.tree.acl import ADMIN, OPEN_ACL, READ
+from quorate.tree.paths import ROOT
 from quorate.tree.refused import Refused
+from quorate.tree.rights import LOOK_UP
 from quorate.tree.sessions import Session
-from quorate.tree.state import ROOT, State
+from quorate.tree.state import State
 from quorate.tree.watch_events import Watches
 from quorate.tree.writes import require
 from quorate.tree.znode import (
@@ -80,6 +82,8 @@ def read(
         if opcode == _GET_DATA:
             path_end = 16 + int32_at(frame, 12) if size >= 16 else 0
             path = frame[16:path_end]
+            if state.is_gated and not path.startswith(session.rights.readable):
+                state.gate.require(session, path, READ)
             znode = state.znodes.loose.get(path)
             if znode is None and (znode := _paged(state, path)) is None:
                 raise _refuse_get_data(frame)
@@ -190,6 +194,8 @@ class Request:
         Raises:
             Refused: NO_NODE or NO_AUTH.
         """
+        if self.state.is_gated:
+            self.state.gate.require(self.session, path, permission)
         znode = self.state.znodes.get(path)
         if znode is None:
             raise Refused(ErrorCode.NO_NODE)
@@ -220,6 +226,8 @@ def _exists(request: Request, reader: Reader) -> bytes:
     path, watch = _path_and_watch(reader)
     if b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if request.state.is_gated:
+        request.state.gate.require(request.session, path, LOOK_UP)
     znode = request.state.znodes.get(path)
     if isinstance(znode, Znode) and znode.acl is not OPEN_ACL and request.state.exists_needs_read:
         require(znode.acl, READ, request.session)
@@ -231,9 +239,10 @@ def _exists(request: Request, reader: Reader) -> bytes:
 
 
 def _get_acl(request: Request, reader: Reader) -> bytes:
-    znode = request.find(_path(reader), _READ_OR_ADMIN)
-    acl = znode.acl
-    if not acl.permits(ADMIN, request.session.identities):
+    path, session = _path(reader), request.session
+    znode = request.find(path, _READ_OR_ADMIN)
+    acl, gate = znode.acl, request.state.gate
+    if not (acl.permits(ADMIN, session.identities) and gate.permits(session, path, ADMIN)):
         acl = acl.without_secrets()
     if znode.sequence > STAT_COUNTER_MAX and is_own_session(request.session.password):
         return request.reply(acl.wire, encode_stat(znode), LONG.pack(znode.sequence))
@@ -361,6 +370,10 @@ def _changes(request: Request, reader: Reader) -> bytes:
     return request.reply(merging.encode_changes(request.state, path, znode, since))
 
 
+def _get_access(request: Request, reader: Reader) -> bytes:
+    return request.reply(access_requests.answer(request.state, request.session, reader))
+
+
 def encode_stat_reply(xid: int, zxid: int, znode: Stored) -> bytes:
     """A whole reply whose body is a Stat: that of exists, setData and setACL."""
     if isinstance(znode, bytes):
@@ -403,6 +416,7 @@ HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.WHO_AM_I: _who_am_i,
     OpCode.ASK: _ask,
     OpCode.CHANGES: _changes,
+    OpCode.GET_ACCESS: _get_access,
     OpCode.LIST: _only_in_groups,
     OpCode.COUNT: _only_in_groups,
     OpCode.EXPORT: _only_in_groups,

@@ -23,7 +23,7 @@ from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_GROUPS
-from quorate.tree import cuts, merging, object_calls, objects, parked_calls
+from quorate.tree import access_requests, cuts, merging, object_calls, objects, parked_calls
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.group import commit
 from quorate.tree.multi import MULTI_PARTS, ZOOKEEPER_PARTS, apply_multi, read_create, read_multi
@@ -209,6 +209,7 @@ def _table(once: dict[int, Handler]) -> dict[int, Handler]:
         OpCode.CLOSE_SESSION: apply_close_session,
         OpCode.ONCE: wrapper,
         OpCode.EXCHANGE: merging.apply_exchange,  # its deltas have numbers of their own
+        OpCode.SET_ACCESS: access_requests.apply_set_access,  # and a policy has its version
     }
 
 

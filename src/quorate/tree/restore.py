@@ -18,6 +18,7 @@ from typing import Final
 from quorate.errors import CorruptData, RemoteProtocolError
 from quorate.fast_zlib import crc32
 from quorate.objects.active import load_instance
+from quorate.protocol.access import read_policy
 from quorate.protocol.jute import Reader
 from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
 from quorate.tree.cuts import read_cuts, wait_after_loading
@@ -25,7 +26,7 @@ from quorate.tree.digest import decode_session, hash_session
 from quorate.tree.footprint import ZNODE_BYTES, footprint_bytes
 from quorate.tree.group.group import read_group
 from quorate.tree.object_tables import read_level_1, read_level_2
-from quorate.tree.paths import is_valid_name
+from quorate.tree.paths import ROOT, is_valid_name
 from quorate.tree.quotas import Quotas
 from quorate.tree.results import decode_results
 from quorate.tree.snapshot import (
@@ -40,6 +41,7 @@ from quorate.tree.snapshot import (
     KIND_GROUP,
     KIND_HEAD,
     KIND_PARKED,
+    KIND_POLICY,
     KIND_RESULTS,
     KIND_SESSIONS,
     KIND_ZNODES,
@@ -47,7 +49,7 @@ from quorate.tree.snapshot import (
     RESULTS_COUNT,
     VERSION,
 )
-from quorate.tree.state import ROOT, UNDELETABLE, State
+from quorate.tree.state import UNDELETABLE, State
 from quorate.tree.table import recent_children
 from quorate.tree.znode import (
     OBJECT_OWNER,
@@ -105,7 +107,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 read_level_2(state, payload[1:])
             elif kind == KIND_CUTS:
                 read_cuts(state, Reader(payload, 1))
-            elif kind in (KIND_GROUP, KIND_PARKED):
+            elif kind in (KIND_GROUP, KIND_PARKED, KIND_POLICY):
                 pieces.setdefault(kind, []).append(payload[1:])
             elif kind == KIND_END:
                 _read_rows(state, pieces)
@@ -136,6 +138,8 @@ def _read_rows(state: State, pieces: dict[int, list[bytes]]) -> None:
         reader = Reader(b"".join(pieces.pop(kind)))  # frees the pieces
         if kind == KIND_GROUP:
             state.group = read_group(state.znodes, state.parking, reader)
+        elif kind == KIND_POLICY:
+            state.set_policy(read_policy(reader))
         else:
             state.parking.read(reader)
 

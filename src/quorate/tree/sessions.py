@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.tree.acl import Identities
 from quorate.tree.results import Results
+from quorate.tree.rights import UNKNOWN
 
 # The standing of a session; all but the first occur only in groups (``group/adoption.py``).
 PLAIN: Final = 0
@@ -43,6 +44,7 @@ class Session:
         timeout_ms: how long the session survives without activity.
         owner: the connection that it is attached to.
         identities: what the present connection has proved; replaced by every attachment.
+        rights: what the access policy gives them (``gate.py``); a cache, not state.
         ephemerals: paths of the znodes deleted when it ends. Iterate over them sorted.
         parked_calls: how many of those are named like a parked call. Nodes may differ in them.
         results: stored replies of exactly-once commands; None before the first.
@@ -58,6 +60,7 @@ class Session:
         "parked_calls",
         "password",
         "results",
+        "rights",
         "session_id",
         "standing",
         "timeout_ms",
@@ -79,6 +82,7 @@ class Session:
         self.timeout_ms = timeout_ms
         self.owner = owner
         self.identities = identities
+        self.rights = UNKNOWN
         self.ephemerals: set[bytes] = set()
         self.parked_calls = 0
         self.results: Results | None = None

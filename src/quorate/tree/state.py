@@ -30,6 +30,7 @@ from quorate.objects.host import Host
 from quorate.objects.throttle import Throttle
 from quorate.objects.wire import pack_call
 from quorate.objects.work import set_key
+from quorate.protocol.access import Policy, no_policy
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_RUNNERS
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
@@ -38,10 +39,11 @@ from quorate.tree.commit_wait import CommitWait
 from quorate.tree.digest import Digest
 from quorate.tree.effects import Effects
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
+from quorate.tree.gate import Gate
 from quorate.tree.group.group import Group
 from quorate.tree.merging_changes import RecentChanges
 from quorate.tree.parking import RUNNER, Parking
-from quorate.tree.paths import SYSTEM, parent_of
+from quorate.tree.paths import CONFIG, ROOT, SYSTEM, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
@@ -59,9 +61,6 @@ from quorate.tree.znode import (
     next_version,
     unpack,
 )
-
-ROOT: Final = b"/"
-CONFIG: Final = b"/zookeeper/config"
 
 UNDELETABLE: Final = frozenset({ROOT, SYSTEM, CONFIG, QUOTA})
 """Znodes that always exist."""
@@ -94,6 +93,8 @@ class State:
         parking: the writes that wait for a lock or a runner.
         deferred: the ``Query`` that the last read has left for a runner, until it is taken.
         effects: of users' code, while an outcome is applied; not state.
+        gate: has the access policy.
+        is_gated: whether that is enabled; one check on the hot path.
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
         mark, cut_due_ms: the highest cut, and when the next may come (``cuts.py``).
@@ -128,6 +129,7 @@ class State:
         self.host = host or Host()
         self.exists_needs_read = exists_needs_read
         self.acls = InternedAcls()
+        self.gate = Gate()
         self.commit_wait = CommitWait()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}
@@ -175,6 +177,13 @@ class State:
         self.deferred: Any = None
         self.effects = Effects()
         self.group: Group | None = None
+        self.gate.adopt(no_policy())
+        self.is_gated = False
+
+    def set_policy(self, policy: Policy) -> None:
+        """Replace the access policy."""
+        self.gate.adopt(policy)
+        self.is_gated = policy.is_enabled
 
     def is_locked(self, path: bytes) -> bool:
         """Whether a prepared transaction keeps this znode from being changed."""

@@ -55,10 +55,12 @@ from quorate.tree.effects import Effects
 from quorate.tree.group import reads as group_reads
 from quorate.tree.group.group import Group
 from quorate.tree.parking import END_FRAME
+from quorate.tree.paths import ROOT
 from quorate.tree.quotas import QUOTA, Excess
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.requests import TABLES, apply_set_data
 from quorate.tree.restore import restore_state
+from quorate.tree.rights import UNKNOWN
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import (
     KIND_AUDITED,
@@ -66,9 +68,10 @@ from quorate.tree.snapshot import (
     KIND_CUTS,
     KIND_GROUP,
     KIND_PARKED,
+    KIND_POLICY,
     Capture,
 )
-from quorate.tree.state import ROOT, State, Transaction
+from quorate.tree.state import State, Transaction
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.watch_events import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
@@ -128,6 +131,7 @@ class Tree:
         self.watches: Watches = watches if watches is not None else NullWatches()
         self._state = State(exists_needs_read=exists_needs_read, host=host, packing=packing)
         self.host = self._state.host
+        self.watches.gate = self._state.gate
 
     # ---- reading -------------------------------------------------------------------------------
 
@@ -280,7 +284,7 @@ class Tree:
                 self._state.announce(path, self._state.znodes[path])
         session.timeout_ms = timeout_ms
         session.owner = owner
-        session.identities = identities
+        session.identities, session.rights = identities, UNKNOWN
         return session
 
     def add_identity(self, session_id: int, owner: Owner, scheme: str, id: str) -> bool:  # noqa: A002
@@ -492,6 +496,7 @@ class Tree:
                 KIND_CLASSES: object_tables.encode_level_1(state),
                 KIND_AUDITED: object_tables.encode_level_2(state),
                 KIND_CUTS: cuts.encode_cuts(state),
+                KIND_POLICY: state.gate.encoded,
             },
             (KIND_PARKED if state.group is None else KIND_GROUP, self._rows(for_digest=False)),
             self._forget_capture,
@@ -564,4 +569,5 @@ class Tree:
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
         table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
         table += b"".join(self._rows(for_digest=True)) + cuts.encode_cuts(state)
+        table += state.gate.encoded
         return digest ^ hash_record(table) if table else digest

@@ -21,10 +21,11 @@ from quorate.tree.group.group import Group, moved
 from quorate.tree.group.reads import asked_in
 from quorate.tree.group.strays import count_listed
 from quorate.tree.page import PagedChildren
-from quorate.tree.paths import SYSTEM
+from quorate.tree.paths import ROOT, SYSTEM
 from quorate.tree.refused import Refused
+from quorate.tree.rights import LOOK_UP
 from quorate.tree.sessions import Session
-from quorate.tree.state import ROOT, State
+from quorate.tree.state import State
 from quorate.tree.views import View, copy_of
 from quorate.tree.watch_events import Watches
 from quorate.tree.writes import require
@@ -123,6 +124,7 @@ class _Request(reads.Request):
         return self._find(path, permission, True)
 
     def _find(self, path: bytes, permission: int, is_counted: bool) -> Znode:
+        self.state.gate.require(self.session, path, permission or LOOK_UP)
         stored, now = self.stored(path), self.state.znodes.get(path)
         if stored is None:
             raise Refused(ErrorCode.NO_NODE)

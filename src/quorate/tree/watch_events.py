@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from quorate.protocol.zookeeper import EventType
 from quorate.tree.acl import Acl
+from quorate.tree.gate import Gate
 
 
 class EventSink(ABC):
@@ -51,7 +52,13 @@ class EventSink(ABC):
 
 
 class Watches(EventSink):
-    """The watch tables as reads see them: watches can be armed, too."""
+    """The watch tables as reads see them: watches can be armed, too.
+
+    Attributes:
+        gate: that of the tree, which sets it.
+    """
+
+    gate: Gate
 
     @abstractmethod
     def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:

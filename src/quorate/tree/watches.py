@@ -10,7 +10,7 @@ deletion. A persistent one is in both tables, beside any one-shot watch (ZOOKEEP
 the two); a recursive one reports creations, deletions and data changes in its whole subtree.
 
 A connection gets each event at most once. Without READ permission it gets none (CVE-2024-23944),
-but its one-shot watch is still consumed.
+but its one-shot watch is still consumed. Without a grant, that watch's event is withheld.
 
 Memory is bounded per node. At the limit the connection with the most watches is closed, so that one
 client cannot crowd out the others. A closed connection's watches are removed in slices.
@@ -29,6 +29,7 @@ from quorate.protocol.extensions import is_own_session
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
+from quorate.tree.gate import Gate
 from quorate.tree.paths import found_above
 from quorate.tree.watch_events import DELETED, Watches
 
@@ -98,6 +99,7 @@ class ClientWatches(Watches):
     ) -> None:
         self.per_connection_max = per_connection_max or in_all_max
         self.in_all_max = in_all_max
+        self.gate = Gate()
         self.data: Table = {}
         self.children: Table = {}
         self.recursive: Table = {}
@@ -286,8 +288,14 @@ class ClientWatches(Watches):
         if not notified:
             return
         frame = encode_event(event_type, path, zxid)
-        for watcher in notified:
-            if acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
+        is_gated = self.gate.policy.is_enabled
+        for watcher, bits in notified.items():
+            if is_gated and not self.gate.permits(watcher.session, path, READ):
+                if bits & _ONE_SHOT:  # it may have restored its watches ahead of its login
+                    kind = Kind.DATA if in_data else Kind.CHILDREN
+                    self.arm(kind, path, watcher)
+                    self.withhold(kind, path, watcher, event_type)
+            elif acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
                 watcher.notify(frame)
 
     def fire_moved(self, top: bytes, zxid: int, acl: Acl, owns: Callable[[bytes], bool]) -> None:
@@ -320,6 +328,7 @@ class ClientWatches(Watches):
             is_own = is_own_session(watcher.session.password)
             routes = is_own and not getattr(watcher, "is_older", False)
             may_read = acl.permits(READ, watcher.session.identities)
+            may_read &= self.gate.permits(watcher.session, path, READ)
             if may_read and (bits & _ONE_SHOT or not routes):
                 watcher.notify(encode_event(event_type, path, zxid))
             if not routes and (bits & _PERSISTENT or not may_read):

@@ -7,7 +7,7 @@ quotas, which are checked last, where usage is updated. Frames and replies are i
 One refusal has an effect, which no reply shows: the path of a recipe becomes persistent when a
 client asks for a persistent znode there, because that client takes NODE_EXISTS for success.
 
-In a group each also raises ``Misplaced`` or ``Blocked``, before all other errors.
+The gate (``gate.py``) refuses first. Then, in a group, each may raise ``Misplaced`` or ``Blocked``.
 
 The caller advances ``state.zxid`` after a successful write; a refused write takes no zxid.
 """
@@ -27,11 +27,12 @@ from quorate.replication.log_state import (
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.group.group import across_shards
 from quorate.tree.pages import HASH_BYTES
-from quorate.tree.paths import is_valid_name, is_valid_path, parent_of
+from quorate.tree.paths import ROOT, is_valid_name, is_valid_path, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Blocked, Refused
+from quorate.tree.rights import LOOK_UP
 from quorate.tree.sessions import ADOPTED, EPHEMERALS_MAX, Session
-from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
+from quorate.tree.state import UNDELETABLE, State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
     RECIPE_OWNER,
@@ -73,6 +74,8 @@ def set_data(
     Raises:
         Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH, BAD_VERSION or QUOTA_EXCEEDED; nothing happened.
     """
+    if state.is_gated and not path.startswith(txn.session.rights.writable):
+        state.gate.require(txn.session, path, WRITE)
     group = state.group
     if group is not None and (path in group.shells or path in group.locks or group.is_moving):
         group.admit_change(txn.session, path)
@@ -181,6 +184,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
     if slash < 0 or b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent_path = path[:slash] or ROOT
+    if state.is_gated and not path.startswith(session.rights.writable):
+        _pass_gate(state, session, parent_path, path, flags)
     group = state.group
     if group is not None:
         group.admit_create(session, parent_path, path, flags & _SEQUENTIAL != 0)
@@ -228,6 +233,19 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
     return path
 
 
+def _pass_gate(state: State, session: Session, parent: bytes, path: bytes, flags: int) -> None:
+    """Clients that make all parents of a path must hear that those above their grants exist."""
+    gate = state.gate
+    if gate.permits(session, parent, CREATE):
+        return
+    if not flags & _SEQUENTIAL and gate.permits(session, path, LOOK_UP):
+        if state.group is not None:
+            state.group.require_owned(session, path)
+        if path in state.znodes:
+            raise Refused(ErrorCode.NODE_EXISTS)
+    raise Refused(ErrorCode.NO_AUTH)
+
+
 def _refuse_hold(state: State, session: Session, path: bytes) -> None:
     """After a restore, an ephemeral znode may stand for a hold that an old client still has."""
     if is_withheld(path) and not state.is_finishing:  # what was prepared cannot fail
@@ -267,6 +285,7 @@ def raise_counter(state: State, txn: Transaction, path: bytes, number: int) -> N
     """
     if state.level < LEVEL_WITH_COUNTERS or not 0 <= number <= COUNTER_MAX:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    state.gate.require(txn.session, path, ADMIN)
     if state.group is not None:
         state.group.admit_change(txn.session, path)
     znode = state.find(path)
@@ -293,6 +312,8 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
     if slash < 0 or b"\0" in path or path in UNDELETABLE:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent_path = path[:slash] or ROOT
+    if state.is_gated and not path.startswith(txn.session.rights.writable):
+        state.gate.require(txn.session, parent_path, DELETE)
     if state.group is not None:
         state.group.admit_delete(txn.session, parent_path, path, state.level)
     parent = state.znodes.get(parent_path)
@@ -342,6 +363,7 @@ def set_acl(
     if not is_valid_path(path):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     session = txn.session
+    state.gate.require(session, path, ADMIN)
     if state.group is not None:
         state.group.admit_acl(session, path, is_part)
     acl = resolve_acl(entries, session.identities, state.acls)
@@ -364,6 +386,8 @@ def check(state: State, txn: Transaction, path: bytes, version: int) -> None:
     Raises:
         Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH (READ) or BAD_VERSION.
     """
+    if state.is_gated:
+        state.gate.require(txn.session, path, READ)
     if state.group is not None:
         state.group.admit_check(txn.session, path)
     znode = state.znodes.get(path)
@@ -381,6 +405,8 @@ def check_unchanged(state: State, txn: Transaction, path: bytes, mzxid: int, pzx
     Raises:
         Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH (READ), NODE_EXISTS or BAD_VERSION.
     """
+    if state.is_gated:
+        state.gate.require(txn.session, path, READ)
     if state.group is not None:
         state.group.admit_check(txn.session, path, is_listing=mzxid == ANY_ZXID)
     znode = state.znodes.shown(path)

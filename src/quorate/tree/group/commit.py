@@ -58,6 +58,7 @@ from quorate.tree.multi import (
 from quorate.tree.once import Handler
 from quorate.tree.paths import SYSTEM, parent_of
 from quorate.tree.refused import Blocked, Refused
+from quorate.tree.rights import Rights
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
 
@@ -268,6 +269,7 @@ def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Pre
 def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: list[Part]) -> bytes:
     sender, quotas = txn.session, state.quotas
     session = Session(prepared.session_id, sender.password, 0, sender.owner, prepared.identities)
+    session.rights = Rights(session.identities, [], is_unlimited=True)  # granted at its prepare
     assert state.group is not None
     moves, sealed = state.group.moves, state.group.moves.sealed
     state.is_finishing, moves.sealed = True, None  # a seal waits for it, not the reverse

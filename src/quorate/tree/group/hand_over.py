@@ -49,10 +49,10 @@ from quorate.tree.group import amendments, strays
 from quorate.tree.group.group import Group, across_shards, is_supervisor, moved, require_supervisor
 from quorate.tree.group.moves import Shard, overlap
 from quorate.tree.multi import ALL_PARTS, Delete, HandOver, SetAcl, read_multi
-from quorate.tree.paths import SYSTEM, is_valid_path
+from quorate.tree.paths import ROOT, SYSTEM, is_valid_path
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions import Session
-from quorate.tree.state import ROOT, State, Transaction
+from quorate.tree.state import State, Transaction
 from quorate.tree.znode import RECIPE_OWNER, Znode
 
 RESHARDS_MAX: Final = 1_000

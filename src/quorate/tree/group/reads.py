@@ -18,10 +18,10 @@ from quorate.tree.group import reconciling, roster, strays
 from quorate.tree.group.group import Group, moved, require_supervisor
 from quorate.tree.group.hand_over import encode_moves, existing
 from quorate.tree.group.transfer_out import export
-from quorate.tree.paths import SYSTEM
+from quorate.tree.paths import ROOT, SYSTEM
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
-from quorate.tree.state import ROOT, State
+from quorate.tree.state import State
 from quorate.tree.watch_events import Watches
 from quorate.tree.writes import require
 from quorate.tree.znode import encode_stat

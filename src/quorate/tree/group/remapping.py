@@ -15,9 +15,9 @@ from quorate.protocol.shards import RANGES, ShardMap, changes_between, is_within
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.group import strays
 from quorate.tree.group.group import Group
-from quorate.tree.paths import parent_of
+from quorate.tree.paths import ROOT, parent_of
 from quorate.tree.reply_cache import ReplyCache
-from quorate.tree.state import ROOT, State, Transaction
+from quorate.tree.state import State, Transaction
 from quorate.tree.writes import remove
 
 ParsedAcls: TypeAlias = dict[bytes, tuple[int, tuple[Entry, ...]]]

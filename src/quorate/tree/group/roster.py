@@ -34,10 +34,10 @@ from quorate.tree.acl import OPEN_ACL, Entry, read_acl
 from quorate.tree.group import strays
 from quorate.tree.group.group import Group, require_supervisor
 from quorate.tree.multi import Part, Regroup, SetAcl
-from quorate.tree.paths import SYSTEM, is_valid_path
+from quorate.tree.paths import ROOT, SYSTEM, is_valid_path
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
-from quorate.tree.state import ROOT, State, Transaction
+from quorate.tree.state import State, Transaction
 from quorate.tree.znode import Znode
 
 

@@ -1,0 +1,38 @@
+"""The requests about the access policy (``protocol/access.py``)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from quorate.client.core.requests import Request
+from quorate.protocol.access import Policy, Question, encode_policy, read_policy
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.zookeeper import OpCode
+
+T = TypeVar("T")
+
+_ANY_GROUP: Final = b"/zookeeper"
+
+
+def inquiry(
+    question: Question,
+    read: Callable[[Reader], T],
+    wire_path: bytes = _ANY_GROUP,
+    more: bytes = b"",
+) -> Request[T]:
+    """Ask the group that owns a path; by default, the one that the request is sent to."""
+    part = (int(OpCode.GET_ACCESS), encode_buffer(wire_path) + INT.pack(question) + more)
+    return Request("access", "", part, lambda frame, at: read(Reader(frame, at)))
+
+
+def get_policy() -> Request[Policy]:
+    """Read the policy of one group."""
+    return inquiry(Question.POLICY, read_policy)
+
+
+def set_policy(policy: Policy, replaced_version: int) -> Request[None]:
+    """Replace the policy of one group. It is idempotent, so it is sent again as a read is."""
+    body = encode_buffer(_ANY_GROUP) + LONG.pack(replaced_version)
+    part = (int(OpCode.SET_ACCESS), body + encode_buffer(encode_policy(policy)))
+    return Request("access", "", part, lambda _frame, _at: None)

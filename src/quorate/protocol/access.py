@@ -1,0 +1,108 @@
+"""The access policy: users, their grants, and quotas (docs/teams.md). It is replaced as a whole.
+
+    policy       long version | boolean enabled | users | grants | quotas
+    users        int count | (string name | int count | strings hashes of one password ...) ...
+    grants       int count | (string path | string scheme | string id | int permissions) ...
+    quotas       int count | (string path | long bytes | long znodes) ...
+
+    set access   string path | long the version to replace | buffer policy
+    get access   string path | int question
+
+A client routes both requests by their path.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
+from quorate.protocol.sasl import Secrets
+
+POLICY_BYTES_MAX: Final = 512 << 10
+PASSWORDS_MAX: Final = 2
+UNLIMITED: Final = -1
+
+ANY_OLDER: Final = -1
+"""As the version to replace: whichever is lower than that of the new policy."""
+
+
+class Question(IntEnum):
+    """What ``get access`` asks for."""
+
+    POLICY = 0  # -> policy; for superusers
+
+
+class Grant(NamedTuple):
+    """The permissions of one identity at a path and everywhere below it."""
+
+    path: bytes
+    scheme: str
+    id: str
+    permissions: int
+
+
+class Allowance(NamedTuple):
+    """The quota of a subtree; each limit may be ``UNLIMITED``."""
+
+    size_bytes: int
+    znodes: int
+
+
+class Policy(NamedTuple):
+    """Who may use which subtree. Never modify its containers.
+
+    Attributes:
+        version: rises with each change; 0 if there has been none.
+        is_enabled: whether a request needs a grant. Users and quotas count in any case.
+        users: the passwords of each SASL user, the newest last.
+    """
+
+    version: int
+    is_enabled: bool
+    users: dict[str, list[Secrets]]
+    grants: list[Grant]
+    quotas: dict[bytes, Allowance]
+
+
+def no_policy() -> Policy:
+    """That of a cluster that has never had one."""
+    return Policy(0, False, {}, [], {})
+
+
+def encode_policy(policy: Policy) -> bytes:
+    """Encode a policy; equal ones give equal bytes."""
+    rows = [LONG.pack(policy.version), bytes([policy.is_enabled]), INT.pack(len(policy.users))]
+    for name, passwords in sorted(policy.users.items()):
+        rows += (encode_buffer(name.encode()), INT.pack(len(passwords)))
+        rows += [encode_strings(secrets) for secrets in passwords]
+    rows.append(INT.pack(len(policy.grants)))
+    for grant in sorted(policy.grants):
+        texts = (grant.path, grant.scheme.encode(), grant.id.encode())
+        rows += [*map(encode_buffer, texts), INT.pack(grant.permissions)]
+    rows.append(INT.pack(len(policy.quotas)))
+    for path, quota in sorted(policy.quotas.items()):
+        rows += (encode_buffer(path), LONG.pack(quota.size_bytes), LONG.pack(quota.znodes))
+    return b"".join(rows)
+
+
+def read_policy(reader: Reader) -> Policy:
+    """Decode a policy; raises ``RemoteProtocolError`` if it is malformed."""
+    policy = Policy(reader.int64(), reader.boolean(), {}, [], {})
+    for _ in range(reader.count(8)):
+        name = _text(reader)
+        policy.users[name] = [tuple(reader.strings()) for _ in range(reader.count(4))]
+    for _ in range(reader.count(16)):
+        policy.grants.append(Grant(reader.string(), _text(reader), _text(reader), reader.int32()))
+    for _ in range(reader.count(20)):
+        path = reader.string()
+        policy.quotas[path] = Allowance(reader.int64(), reader.int64())
+    return policy
+
+
+def _text(reader: Reader) -> str:
+    try:
+        return reader.string().decode()
+    except UnicodeDecodeError:
+        raise RemoteProtocolError("a name in an access policy is not UTF-8") from None

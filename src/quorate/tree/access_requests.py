@@ -1,0 +1,88 @@
+"""The requests that read and replace the access policy; ``protocol/access.py`` has their frames."""
+
+from __future__ import annotations
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.access import (
+    ANY_OLDER,
+    PASSWORDS_MAX,
+    POLICY_BYTES_MAX,
+    Policy,
+    Question,
+    encode_policy,
+    read_policy,
+)
+from quorate.protocol.jute import Reader
+from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
+from quorate.protocol.zookeeper import ErrorCode, encode_reply
+from quorate.replication.log_state import LEVEL_WITH_ACCESS
+from quorate.tree.acl import READ, Entry, is_valid_entry
+from quorate.tree.paths import ROOT, SYSTEM, is_valid_path
+from quorate.tree.refused import Refused
+from quorate.tree.rights import ALL, is_operator
+from quorate.tree.sessions import Session
+from quorate.tree.state import State, Transaction
+
+
+def why_invalid(policy: Policy) -> str:
+    """What is wrong with a policy, for its author; empty if nothing is."""
+    for path in [*[grant.path for grant in policy.grants], *policy.quotas]:
+        shown = repr(path.decode(errors="replace"))
+        if not is_valid_path(path):
+            return f"{shown} is not a path such as /shop"
+        if is_within(path, SYSTEM):
+            return f"{shown} is a system path, which only superusers may use"
+        if len(path) > TOP_BYTES_MAX or path.count(b"/") > TOP_LEVELS_MAX:
+            return f"{shown} has over {TOP_BYTES_MAX} bytes or {TOP_LEVELS_MAX} levels"
+    if ROOT in policy.quotas:
+        return "/ cannot have a quota; the setting data_max limits the whole tree"
+    for _, scheme, name, permissions in policy.grants:
+        if permissions not in (READ, ALL) or not is_valid_entry(Entry(permissions, scheme, name)):
+            return f"{scheme}:{name} is not an identity such as sasl:NAME or x509:CN=NAME"
+    if not all(1 <= len(each) <= PASSWORDS_MAX and all(each) for each in policy.users.values()):
+        return f"a user has from 1 to {PASSWORDS_MAX} passwords"
+    if len(encode_policy(policy)) > POLICY_BYTES_MAX:
+        return f"all users, grants and quotas together may take {POLICY_BYTES_MAX >> 10} KiB"
+    return ""
+
+
+def _require_operator(state: State, session: Session) -> None:
+    if state.level < LEVEL_WITH_ACCESS and not state.gate.encoded:
+        raise Refused(ErrorCode.UNIMPLEMENTED)
+    if not is_operator(session.identities):
+        raise Refused(ErrorCode.NO_AUTH)
+
+
+def apply_set_access(
+    state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
+) -> bytes:
+    """``path, version, policy -> nothing``. Sending it again changes nothing, and succeeds."""
+    _require_operator(state, txn.session)
+    reader = Reader(frames, at + 12, stop)
+    try:
+        _path, replaced, encoded = reader.string(), reader.int64(), reader.string()
+        policy = read_policy(Reader(encoded))
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    present = state.gate.policy.version
+    if encoded == state.gate.encoded:
+        txn.zxid = state.zxid
+    elif policy.version <= present or replaced not in (ANY_OLDER, present):
+        raise Refused(ErrorCode.BAD_VERSION)
+    elif why_invalid(policy) or encoded != encode_policy(policy):  # a snapshot keeps this order
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    else:
+        state.set_policy(policy)
+    return encode_reply(xid, txn.zxid, 0) if with_reply else b""
+
+
+def answer(state: State, session: Session, reader: Reader) -> bytes:
+    """The body of the reply to ``get access``."""
+    try:
+        _path, question = reader.string(), reader.int32()
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    _require_operator(state, session)
+    if question == Question.POLICY:
+        return encode_policy(state.gate.policy)
+    raise Refused(ErrorCode.UNIMPLEMENTED)
