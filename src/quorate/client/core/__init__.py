@@ -2,7 +2,7 @@
 
 Read the files in this order. None imports a later one, not even for a type.
 
-    requests    requests, frames, host_selector, sasl, numbering, in_doubt_writes, lease
+    requests    requests, frames, host_selector, sasl, numbering, in_doubt_writes, lease, access
     pipeline    put_off, traffic
     services    session_state, watching, one_shot_watches, made_paths
     recipes     participant, contender, sweeper, parties, calls, cache, agenda, cluster_date, job
