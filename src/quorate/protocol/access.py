@@ -32,6 +32,7 @@ class Question(IntEnum):
     """What ``get access`` asks for."""
 
     POLICY = 0  # -> policy; for superusers
+    USAGE = 2  # -> quotas, with what this group uses in place of the limits; for superusers
 
 
 class Grant(NamedTuple):
@@ -81,8 +82,13 @@ def encode_policy(policy: Policy) -> bytes:
     for grant in sorted(policy.grants):
         texts = (grant.path, grant.scheme.encode(), grant.id.encode())
         rows += [*map(encode_buffer, texts), INT.pack(grant.permissions)]
-    rows.append(INT.pack(len(policy.quotas)))
-    for path, quota in sorted(policy.quotas.items()):
+    return b"".join([*rows, encode_quotas(policy.quotas)])
+
+
+def encode_quotas(quotas: dict[bytes, Allowance]) -> bytes:
+    """Encode the limits of subtrees, or their usage."""
+    rows = [INT.pack(len(quotas))]
+    for path, quota in sorted(quotas.items()):
         rows += (encode_buffer(path), LONG.pack(quota.size_bytes), LONG.pack(quota.znodes))
     return b"".join(rows)
 
@@ -95,10 +101,17 @@ def read_policy(reader: Reader) -> Policy:
         policy.users[name] = [tuple(reader.strings()) for _ in range(reader.count(4))]
     for _ in range(reader.count(16)):
         policy.grants.append(Grant(reader.string(), _text(reader), _text(reader), reader.int32()))
+    policy.quotas.update(read_quotas(reader))
+    return policy
+
+
+def read_quotas(reader: Reader) -> dict[bytes, Allowance]:
+    """Undo ``encode_quotas``."""
+    quotas: dict[bytes, Allowance] = {}
     for _ in range(reader.count(20)):
         path = reader.string()
-        policy.quotas[path] = Allowance(reader.int64(), reader.int64())
-    return policy
+        quotas[path] = Allowance(reader.int64(), reader.int64())
+    return quotas
 
 
 def _text(reader: Reader) -> str:

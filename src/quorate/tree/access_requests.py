@@ -10,6 +10,7 @@ from quorate.protocol.access import (
     Policy,
     Question,
     encode_policy,
+    encode_quotas,
     read_policy,
 )
 from quorate.protocol.jute import Reader
@@ -85,4 +86,6 @@ def answer(state: State, session: Session, reader: Reader) -> bytes:
     _require_operator(state, session)
     if question == Question.POLICY:
         return encode_policy(state.gate.policy)
+    if question == Question.USAGE:
+        return encode_quotas(state.usage())
     raise Refused(ErrorCode.UNIMPLEMENTED)

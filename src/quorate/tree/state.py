@@ -30,7 +30,7 @@ from quorate.objects.host import Host
 from quorate.objects.throttle import Throttle
 from quorate.objects.wire import pack_call
 from quorate.objects.work import set_key
-from quorate.protocol.access import Policy, no_policy
+from quorate.protocol.access import Allowance, Policy, no_policy
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_RUNNERS
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
@@ -44,7 +44,7 @@ from quorate.tree.group.group import Group
 from quorate.tree.merging_changes import RecentChanges
 from quorate.tree.parking import RUNNER, Parking
 from quorate.tree.paths import CONFIG, ROOT, SYSTEM, parent_of
-from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
+from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quota, Quotas
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
 from quorate.tree.sessions import Session
@@ -184,6 +184,13 @@ class State:
         """Replace the access policy."""
         self.gate.adopt(policy)
         self.is_gated = policy.is_enabled
+
+    def usage(self) -> dict[bytes, Allowance]:
+        """How much is used of each quota of the access policy."""
+        quotas = [Quota(path) for path in self.gate.policy.quotas]
+        for quota in quotas:
+            quota.measure(self)
+        return {quota.path: Allowance(quota.size_bytes, quota.znodes) for quota in quotas}
 
     def is_locked(self, path: bytes) -> bool:
         """Whether a prepared transaction keeps this znode from being changed."""

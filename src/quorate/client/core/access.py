@@ -6,7 +6,14 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from quorate.client.core.requests import Request
-from quorate.protocol.access import Policy, Question, encode_policy, read_policy
+from quorate.protocol.access import (
+    Allowance,
+    Policy,
+    Question,
+    encode_policy,
+    read_policy,
+    read_quotas,
+)
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import OpCode
 
@@ -29,6 +36,11 @@ def inquiry(
 def get_policy() -> Request[Policy]:
     """Read the policy of one group."""
     return inquiry(Question.POLICY, read_policy)
+
+
+def usage() -> Request[dict[bytes, Allowance]]:
+    """Read how much one group uses of each quota of the policy."""
+    return inquiry(Question.USAGE, read_quotas)
 
 
 def set_policy(policy: Policy, replaced_version: int) -> Request[None]:
