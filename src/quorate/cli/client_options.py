@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 import click
 from click.core import ParameterSource
@@ -10,7 +10,7 @@ from click.core import ParameterSource
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import AUTH_VARIABLE, DEFAULT_SERVERS, SERVERS_VARIABLE, split_user
 
-_URL_HAS_USER: Final = "quorate.url_has_user"
+_HOSTS: Final = "quorate.hosts."
 
 
 def check_servers(context: click.Context, option: click.Parameter, text: str) -> str:
@@ -23,25 +23,26 @@ def check_servers(context: click.Context, option: click.Parameter, text: str) ->
     hosts = read_hosts(text, source)
     if timeout_ms := hosts.options.get("session_timeout_ms"):  # for --session-timeout
         context.default_map = {"session_timeout_ms": f"{timeout_ms}ms"}
-    if hosts.auth and option.envvar and source != option.envvar:
-        context.meta[_URL_HAS_USER] = True  # click reads the command line before the variables
+    context.meta[_HOSTS + str(option.name)] = hosts, source != option.envvar
     return text
 
 
-def read_user(
-    context: click.Context, option: click.Parameter, text: str | None
-) -> tuple[str, str] | None:
-    """The callback of options that take ``USER:PASSWORD``.
+def read_login(
+    context: click.Context, option: click.Parameter, text: str | None, servers: str = "servers"
+) -> Any:
+    """The callback of options that take ``USER:PASSWORD``: the whole login, for ``connect``.
 
-    The variable yields to a user in a URL on the command line.
+    The URL in the eager option named ``servers`` gives the mechanism, and by default the user. The
+    variable yields to a user in a URL on the command line.
 
     Raises:
-        UsageError: there is no colon.
+        UsageError: there is no colon, or the URL's password file cannot be used.
     """
     source = _source(context, option)
-    if text is None or (source == AUTH_VARIABLE and _URL_HAS_USER in context.meta):
-        return None
-    return split_user(text, source)
+    hosts, is_typed = context.meta[_HOSTS + servers]
+    if text is None or (source == AUTH_VARIABLE and hosts.user and is_typed):
+        return hosts.login()
+    return hosts.login(split_user(text, source))
 
 
 def _source(context: click.Context, option: click.Parameter) -> str:
@@ -62,8 +63,8 @@ servers_option = click.option(
 )
 auth_option = click.option(
     "--auth",
-    callback=read_user,
+    callback=read_login,
     envvar=AUTH_VARIABLE,
     metavar="USER:PASSWORD",
-    help=f"Credentials for access control lists ({AUTH_VARIABLE}).",
+    help=f"The login; by SASL if --servers is a URL with ?auth=sasl ({AUTH_VARIABLE}).",
 )

@@ -295,10 +295,9 @@ def show(
         raise DidNotHappen(f"no node answers ({reasons}); name one of any group with --servers")
 
     async def ask() -> list[_Group]:
-        user = auth or read_hosts(servers).auth
         hosts = dict(enumerate(first.groups, 1))
         numbered = [(number, hosts.get(number, "")) for number in first.numbers]
-        return await asyncio.gather(*(_ask(*each, user, tls, servers) for each in numbered))
+        return await asyncio.gather(*(_ask(*each, auth, tls, servers) for each in numbered))
 
     groups = asyncio.run(ask())
     if as_json:

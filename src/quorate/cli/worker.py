@@ -25,7 +25,6 @@ from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import CREATOR_ACL, Client, State, connect
 from quorate.client.actor_host import logger
 from quorate.client.dialling import error_text
-from quorate.client.hosts import read_hosts
 from quorate.client.tls import load_certificate
 from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import QuorateError, UsageError
@@ -133,7 +132,7 @@ def command(
     """Check all that needs no node, then serve."""
     if as_json and not is_check:
         raise UsageError("--json needs --check")
-    if private and not (auth or read_hosts(servers, "--servers").auth):
+    if private and auth is None:
         raise UsageError("--private needs --auth, which names the user who may use the actors")
     client = connect(servers, auth=auth, tls=tls.context(), session_timeout_ms=session_timeout_ms)
     if is_check:

@@ -180,6 +180,9 @@ class _Dialling:
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:  # noqa: ARG002
         self._end.close(reason)
 
+    def on_refused(self, link: Link, reason: str) -> None:  # noqa: ARG002
+        self._end.close(reason)
+
     def on_failed(self, link: Link, error: Exception) -> None:  # noqa: ARG002
         self._end.close(error_text(error))
 

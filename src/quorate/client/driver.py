@@ -34,17 +34,19 @@ from quorate.client.core.lease import LOOKS_MIN
 from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Kind, Request
+from quorate.client.core.rotation import Rotation
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, HANGUP_TIMEOUT_MS, SessionCore, session_of
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.environment import Environment
 from quorate.client.errors import (
+    AuthFailed,
     TimedOutBefore,
     TimedOutMeanwhile,
     TimedOutUnreachable,
     Unreachable,
 )
-from quorate.client.log import SessionLog
+from quorate.client.log import SessionLog, report_trial
 from quorate.client.statements import NOTHING, Action
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
@@ -140,6 +142,7 @@ class Owner(Protocol):
     def on_opened(self, link: Link) -> None: ...
     def on_data(self, link: Link, data: bytes) -> None: ...
     def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None: ...
+    def on_refused(self, link: Link, reason: str) -> None: ...
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None: ...
     def on_congested(self, link: Link, *, congested: bool) -> None: ...
 
@@ -177,6 +180,8 @@ class Driver(Environment, ABC):
         self.actors: Any = None
         self._pid = 0
         self._replicas: Replicas | None = None
+        self._rotation = None if settings.login is None else Rotation(settings.login)
+        self._opening: dict[Inbox[State], QuorateError | None] = {}  # waiters, and their refusals
         self._logs: defaultdict[SessionCore, SessionLog] = defaultdict(SessionLog)
         self._timeouts: dict[Request[Any], Timer] = {}
         self.tls = tls
@@ -243,7 +248,7 @@ class Driver(Environment, ABC):
 
         Raises:
             Unreachable: no node granted a session in time.
-            AuthFailed: the credentials were not accepted.
+            AuthFailed: a login or a certificate was not accepted.
         """
         try:
             await self.connected()
@@ -265,6 +270,7 @@ class Driver(Environment, ABC):
     async def connected(self) -> None:
         """Wait until the client is connected. Raise as ``open`` does, but do not close it."""
         states = self.listen()
+        self._opening[states] = None
         timeout_ms = self.settings.request_timeout_ms
         due_ms = self.now_ms() + timeout_ms
         try:
@@ -276,8 +282,9 @@ class Driver(Environment, ABC):
             raise Unreachable(reason) from None
         finally:
             self._listeners.remove(states)
-        if self.front.failure is not None:
-            raise self.front.failure
+            refusal = self._opening.pop(states)
+        if error := self.front.failure or refusal:
+            raise error
 
     async def stop(self, caller: object = None, job_contender: ContenderCore | None = None) -> bool:
         """End the session once the code that runs under its locks has ended; return True then.
@@ -428,7 +435,7 @@ class Driver(Environment, ABC):
     async def wait_for_grant(self, participant: Participant, due_ms: int | None) -> bool:
         """Wait, return and raise as ``enter`` does, for a participant that has already started."""
         try:
-            if not await self.until(participant, partial(_is_decided, participant), due_ms):
+            if not await self._until_admitted(participant, _is_decided, due_ms):
                 core = participant.core
                 if core.state_at(self.now_ms()) is State.CONNECTED:
                     raise TimedOutBefore(f"{participant.parent}: still waiting after timeout_ms")
@@ -440,6 +447,23 @@ class Driver(Environment, ABC):
         if participant.error is not None and not participant.was_granted:
             raise participant.error
         return participant.was_granted
+
+    async def _until_admitted(
+        self,
+        participant: Participant,
+        is_reached: Callable[[Participant], bool],
+        due_ms: int | None,
+    ) -> bool:
+        """Wait as ``until`` does, but raise if the nodes refuse the client meanwhile."""
+        past = (None, participant.core.refusal)
+        is_in_time = await self.until(
+            participant,
+            lambda: is_reached(participant) or participant.core.refusal not in past,
+            due_ms,
+        )
+        if participant.core.refusal is not None and not is_reached(participant):
+            raise participant.core.refusal
+        return is_in_time
 
     async def leave(self, participant: Participant) -> None:
         """Make a participant release or stop waiting; wait briefly until its znode is deleted.
@@ -500,9 +524,13 @@ class Driver(Environment, ABC):
         if not party.wait:
             due_ms = self.now_ms() + CLOSE_TIMEOUT_MS
         try:
-            await self.until(party, lambda: party.stage is not Stage.WAITING, due_ms)
+            refusal = None
+            try:
+                await self._until_admitted(party, lambda it: it.stage is not Stage.WAITING, due_ms)
+            except AuthFailed as refused:
+                refusal = refused
             if error := await self.conclude(party):
-                raise error
+                raise error if refusal is None or isinstance(error, OutcomeUnknown) else refusal
             with suppress(QuorateError):  # it has passed, even if it cannot delete its znode
                 await self.leave(party)
         except self.CANCELLED as cancellation:
@@ -662,6 +690,11 @@ class Driver(Environment, ABC):
         self.front.tick(self.now_ms())
         if self._replicas is not None:
             self._replicas.tick(self.front, self.now_ms())
+        if (rotation := self._rotation) is not None:
+            if self.now_ms() >= rotation.read_ms:
+                rotation.login.refresh()
+                rotation.look(self.cores, self.now_ms())
+            rotation.tick(self.now_ms())
         self._turn()
 
     def _turn_for(self, core: SessionCore) -> None:
@@ -700,6 +733,8 @@ class Driver(Environment, ABC):
 
     def _perform(self, core: SessionCore, effects: Effects) -> None:
         hang_up, endpoint, out, states, woken, finished, changed, linger = effects
+        if hang_up and core.refusal is not None and core in self.cores:
+            self._report_refusal(core)
         if hang_up and core in self._links:
             link = self._links.pop(core)
             del self._core_by_link[link]
@@ -710,6 +745,8 @@ class Driver(Environment, ABC):
         if core in self._lingering and not core.is_lingering:
             self._lingering.pop(core).abort()
         if endpoint is not None:
+            if core.settings.login is not None:
+                core.settings.login.refresh()
             link = self._links[core] = self.connect(endpoint, self)
             self._core_by_link[link] = core
         if out and core in self._links:
@@ -728,6 +765,12 @@ class Driver(Environment, ABC):
             self._finish(finished)
         if (states or changed or endpoint is not None) and not core.settings.is_relay:
             self._logs[core].report(core, states, changed)
+
+    def _report_refusal(self, core: SessionCore) -> None:
+        for states in self._opening:
+            self._opening[states], states.is_over = core.refusal, True
+            _wake(states)
+        self._logs[core].report(core, [], [])
 
     def _finish(self, finished: list[tuple[Request[Any], Any, QuorateError | None]]) -> None:
         self._has_single_caller = len(finished) == 1
@@ -748,6 +791,13 @@ class Driver(Environment, ABC):
             for relay, effects in self._replicas.take():
                 self._perform(relay, effects)
             due_ms = self._replicas.deadline_ms(due_ms)
+        if self._rotation is not None:
+            for trial, effects in self._rotation.take():
+                self._perform(trial, effects)
+                self._logs.pop(trial, None)
+                if trial.failure is not None:
+                    report_trial(trial.failure)
+            due_ms = None if due_ms is None else self._rotation.deadline_ms(due_ms)
         if has_holders and due_ms is not None:
             due_ms = min(due_ms, self.now_ms() + self._check_ms)
         if self._timer is not None:
@@ -791,6 +841,16 @@ class Driver(Environment, ABC):
             del self._lingering[core]
             core.lease.closed(by_node=by_node)
             self._turn_for(core)
+
+    def on_refused(self, link: Link, reason: str) -> None:
+        """Handle a connection that TLS has ended because of either side's certificate."""
+        if link in self._core_by_link:
+            core = self._core_by_link.pop(link)
+            del self._links[core]
+            core.refused(reason, self.now_ms())
+            self._turn()
+        else:
+            self.on_closed(link, reason, by_node=False)
 
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None:
         """Handle a failed name lookup or ``open_socket``; a ``QuorateError`` closes the client."""

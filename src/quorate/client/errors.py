@@ -148,7 +148,11 @@ class SnapshotLost(DidNotHappen):
 
 
 class AuthFailed(DidNotHappen):
-    """The service rejected the credentials and closed the connection."""
+    """A login or a certificate is missing or was refused; the message says which."""
+
+
+class CertificateRefused(AuthFailed):
+    """TLS has failed, because one side lacks a certificate that the other accepts."""
 
 
 class Unreachable(DidNotHappen):
@@ -329,6 +333,8 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         return Overloaded(f"{where}: the service is refusing writes for now; nothing happened")
     if code == ErrorCode.AUTH_FAILED:
         return AuthFailed(f"{where}: the service does not accept these credentials")
+    if code == ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH:
+        return AuthFailed(f"{where}: the service requires a login, and has accepted none")
     if code in (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED):
         return ExpiredBefore(f"{where}: the session has expired")
     known = code in ErrorCode.__members__.values()

@@ -9,12 +9,14 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 from urllib.parse import unquote
 
-from quorate.client.address import encode_path, milliseconds, parse_hosts
+from quorate.client.address import encode_path, encode_user, milliseconds, parse_hosts
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.login import Login
 from quorate.client.dialling import SrvName, literal_address
+from quorate.client.password_file import PasswordFile
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
@@ -23,7 +25,7 @@ from quorate.late_imports import late_import
 _SCHEMES: Final = ("quorate", "zk", "zookeeper")
 _DURATIONS: Final = ("session_timeout_ms", "request_timeout_ms")
 _TLS_FILES: Final = ("tls_ca", "tls_cert", "tls_key")
-_OPTIONS: Final = (*_DURATIONS, "auth", *_TLS_FILES, "dns")
+_OPTIONS: Final = (*_DURATIONS, "auth", "password_file", *_TLS_FILES, "dns")
 _FORM: Final = "quorate://user:password@host:port,host:port/chroot"
 
 
@@ -36,6 +38,24 @@ class Hosts:
     auth: tuple[str, str] | None = field(default=None, repr=False)
     has_tls: bool = False
     options: Mapping[str, str] = field(default_factory=dict)
+    user: str = ""
+
+    def login(self, given: tuple[str, str] | Login | None = None) -> Any:
+        """The ``auth`` of ``connect``: ``given`` or else the URL's user, by the URL's mechanism.
+
+        Raises:
+            UsageError: SASL lacks a user, or the password file cannot be used.
+        """
+        is_sasl = self.options.get("auth") == "sasl"
+        if given is None and "password_file" in self.options:
+            return PasswordFile(self.user, self.options["password_file"], is_sasl=is_sasl)
+        auth = self.auth if given is None else given
+        if not is_sasl or isinstance(auth, Login):
+            return auth
+        if auth is None:
+            raise UsageError(f"auth=sasl needs a user and a password: {_FORM}")
+        encode_user(auth)  # refuses what is no pair
+        return Sasl(*auth)
 
     def duration_ms(self, name: str, default_ms: int) -> int:
         """The value of the URL's option ``name``, or ``default_ms`` if the URL does not set it."""
@@ -108,16 +128,21 @@ def _read_url(text: str) -> Hosts:
     elif "dns" in options:
         raise UsageError("the URL's option dns needs quorate+srv://")
     auth = None
-    if at:
-        name, colon, password = user.partition(":")
+    name, colon, password = user.partition(":")
+    if "password_file" in options:
+        if not name or colon:
+            raise UsageError(
+                "password_file needs a user without a password: "
+                "quorate://user@host:port?auth=sasl&password_file=FILE"
+            )
+    elif at:
         if not name or not colon:
-            raise UsageError(f"the URL needs both a user and a password before its @: {_FORM}")
+            raise UsageError(
+                f"the URL needs both a user and a password before its @: {_FORM}; "
+                "or a user and the option password_file"
+            )
         auth = _decode(name), _decode(password)
-    if options.get("auth") == "sasl":
-        if auth is None:
-            raise UsageError(f"auth=sasl needs a user and a password: {_FORM}")
-        auth = Sasl(*auth)
-    return Hosts(endpoints, root, auth, scheme.endswith("+tls"), options)
+    return Hosts(endpoints, root, auth, scheme.endswith("+tls"), options, _decode(name))
 
 
 def _read_srv_name(scheme: str, name: str, servers: str | None) -> SrvName:

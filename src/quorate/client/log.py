@@ -22,12 +22,26 @@ work_logger = logging.getLogger("quorate.work")
 """Logs background failures that reach no caller. It has no handler, so Python prints them."""
 
 
+def report_trial(failure: Exception) -> None:
+    """Log that a node has refused a changed password."""
+    warn("password_file has changed, but the client keeps the old password: %s", failure)
+
+
+def warn(message: str, *arguments: object) -> None:
+    """Log a background failure. An exception from a log handler is only printed."""
+    try:
+        work_logger.warning(message, *arguments)
+    except Exception:
+        traceback.print_exc()
+
+
 class SessionLog:
     """Logs each change of one session once."""
 
     def __init__(self) -> None:
         self._session = Session(0, 0)
         self._failure = ""
+        self._is_refused = False
         self._reported: weakref.WeakSet[Participant] = weakref.WeakSet()
 
     def report(self, core: SessionCore, states: list[State], changed: list[Participant]) -> None:
@@ -49,6 +63,9 @@ class SessionLog:
                 logger.warning("disconnected from %s; reconnecting", core.last_failure)
             else:
                 logger.warning("session %#x has expired; opening a new one", self._session.id)
+        if core.refusal is not None and not self._is_refused:
+            self._is_refused = True
+            logger.error("refused: %s", core.refusal)
         if not states and self._failure not in ("", core.last_failure):
             logger.info("cannot connect to %s", core.last_failure)
         self._failure = core.last_failure
@@ -67,4 +84,4 @@ class SessionLog:
                 session.timeout_ms,
                 asked_ms,
             )
-        self._session = session
+        self._session, self._is_refused = session, False

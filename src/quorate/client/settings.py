@@ -10,10 +10,11 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 
 from quorate.client.address import encode_user, milliseconds
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.login import Login
 from quorate.client.hosts import read_hosts
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
@@ -50,12 +51,13 @@ def read_settings(
     else:
         given = read_hosts(_variable(SERVERS_VARIABLE) or DEFAULT_SERVERS, SERVERS_VARIABLE)
         if auth is None and (user := _variable(AUTH_VARIABLE)):
-            auth = split_user(user, AUTH_VARIABLE)
+            auth = given.login(split_user(user, AUTH_VARIABLE))
         if tls is None:
             ca, cert, key = map(_variable, TLS_VARIABLES)
             tls = tls_context(ca, cert, key, TLS_VARIABLES)
-    if auth is None:
-        auth = given.auth
+    # An argument replaces a whole login in the URL, and with it the mechanism.
+    chosen: Any = auth if auth is not None and given.auth else given.login(auth)
+    login, auth = (chosen, None) if isinstance(chosen, Login) else (None, chosen)
     if session_timeout_ms is None:
         session_timeout_ms = given.duration_ms("session_timeout_ms", SESSION_TIMEOUT_MS)
     if request_timeout_ms is None:
@@ -71,6 +73,7 @@ def read_settings(
         sasl=sasl,
         exactly_once=None if exactly_once is None else bool(exactly_once),
         hangup_timeout_ms=hangup_timeout_ms,
+        login=login,
     )
     return settings, given.tls() if tls is None else _context_of(tls), given.root
 

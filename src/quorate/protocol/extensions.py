@@ -20,6 +20,9 @@ from typing import Final, NamedTuple, TypeAlias
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import Layout, encode_layout, read_layout
 
+TLS_ONLY: Final = b"\x15\x03\x03\x00\x02\x02\x0a"
+"""A TLS port's answer to quorate's client in plaintext: the alert unexpected_message."""
+
 OWN_CLIENT: Final = b"quorate client 1"
 """The password with which quorate's client asks for a new session."""
 

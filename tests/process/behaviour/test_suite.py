@@ -82,14 +82,13 @@ def read_as(login, clusters, **options):
 def test_the_secured_node_needs_the_login(clusters):
     """Neither a wrong password nor TLS alone lets a client read."""
     assert read_as("bob:password-of-bob@", clusters)
-    with pytest.raises((quorate.AuthFailed, quorate.OutcomeUnknown)):
+    with pytest.raises(quorate.AuthFailed):
         read_as("bob:wrong@", clusters)
-    with pytest.raises((quorate.AuthFailed, quorate.Unreachable)):
-        read_as("", clusters, request_timeout_ms=1_000)
+    with pytest.raises(quorate.AuthFailed):
+        read_as("", clusters)
 
 
 @pytest.mark.process
-@pytest.mark.xfail(reason="the client does not know error -124", raises=quorate.OutcomeUnknown)
 def test_a_wrong_password_is_reported_as_that(clusters):
     """Only a write that was sent before has an unknown outcome."""
     with pytest.raises(quorate.AuthFailed):
@@ -97,8 +96,7 @@ def test_a_wrong_password_is_reported_as_that(clusters):
 
 
 @pytest.mark.process
-@pytest.mark.xfail(reason="the client reconnects until its timeout", raises=quorate.Unreachable)
 def test_a_missing_login_is_reported_as_that(clusters):
     """It is no outage."""
     with pytest.raises(quorate.AuthFailed):
-        read_as("", clusters, request_timeout_ms=1_000)
+        read_as("", clusters)

@@ -7,6 +7,7 @@ import pytest
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.job import JobCore
+from quorate.client.core.login import ATTEMPT_PAUSE_MS, REFUSALS_MIN
 from quorate.client.core.participant import Stage
 from quorate.client.core.routing.procedure import Pause, Role, Send, SessionIn
 from quorate.client.core.routing.siblings import BLOCKED_MS
@@ -183,13 +184,17 @@ def test_a_group_that_refuses_the_credentials_fails_alone():
     story = GroupStory(connect=False, credentials=(("digest", b"ann:secret"),))
     story[1].accept().answer()
     first = story.submit(write("/two"))
-    story[2].accept().answer(error=ErrorCode.AUTH_FAILED)
+    for _ in range(REFUSALS_MIN):
+        story[2].accept().answer(error=ErrorCode.AUTH_FAILED)
+        story.pass_time(ATTEMPT_PAUSE_MS)
     for request in (first, story.submit(write("/two"))):
         assert isinstance(story.outcome(request), AuthFailed)
         assert "group 2" in str(story.outcome(request))
     assert story.states == [State.CONNECTED]
     story[1].break_off()
-    story[1].accept().answer(error=ErrorCode.AUTH_FAILED)
+    for _ in range(REFUSALS_MIN):
+        story[1].accept().answer(error=ErrorCode.AUTH_FAILED)
+        story.pass_time(ATTEMPT_PAUSE_MS)
     assert story.states[-1] is State.CLOSED
     assert isinstance(story.client.failure, AuthFailed)
 

@@ -282,11 +282,13 @@ def state_of(story):
 
 
 def test_refused_credentials_are_the_end():
-    """No node will accept them, so the client gives up instead of trying for ever."""
+    """No node accepts them, so the client gives up instead of trying for ever."""
     story = Story(credentials=(("kerberos", b""),))
     request = story.submit(get())
-    story.accept()
-    story.answer(error=ErrorCode.AUTH_FAILED)
+    for _ in story.core.settings.endpoints:
+        story.pass_time(0)
+        story.accept()
+        story.answer(error=ErrorCode.AUTH_FAILED)
     assert isinstance(story.core.failure, AuthFailed)
     assert isinstance(story.outcome(request), AuthFailed)
     assert story.core.deadline_ms is None
@@ -296,12 +298,14 @@ def test_refused_credentials_are_the_end():
 def test_a_closed_client_stays_closed_after_malformed_bytes():
     """Bytes that would make an open client reconnect do not revive a closed one."""
     story = Story(credentials=(("kerberos", b""),))
-    story.accept()
-    story.reply_with(encode_reply(Xid.AUTH, 0, ErrorCode.AUTH_FAILED))
+    for _ in story.core.settings.endpoints:
+        story.pass_time(0)
+        story.accept()
+        story.reply_with(encode_reply(Xid.AUTH, 0, ErrorCode.AUTH_FAILED))
     story.reply_with(b"\xff" * 4)
     story.pass_time(60_000)
     assert story.states == [State.CLOSED]
-    assert len(story.dialled) == 1
+    assert len(story.dialled) == 3
 
 
 def test_an_identity_claimed_later_is_claimed_again():
@@ -508,9 +512,14 @@ def test_nothing_is_said_before_a_sasl_password_is_proved():
     "answer", [{"error": ErrorCode.AUTH_FAILED}, {"body": encode_buffer(b"?")}]
 )
 def test_a_sasl_password_that_only_one_side_knows_is_the_end(answer):
-    """A service that cannot prove itself gets nothing from us, and a refusal is final."""
+    """A service that cannot prove itself gets nothing from us, and a refusal by all is final."""
     story, request = sasl_story()
     story.answer(**answer)
+    for _ in story.core.settings.endpoints[1:]:
+        story.pass_time(0)
+        story.accept()
+        story.answer(encode_buffer(b'realm="r",nonce="n"'))
+        story.answer(**answer)
     assert isinstance(story.outcome(request), AuthFailed)
     assert story.states == [State.CLOSED]
 

@@ -16,7 +16,7 @@ from functools import partial
 
 import click
 
-from quorate.cli.client_options import check_servers, read_user
+from quorate.cli.client_options import check_servers, read_login
 from quorate.cli.importing.copier import SYSTEM, Copier, Tally
 from quorate.cli.importing.kinds import class_of
 from quorate.cli.importing.omissions import Omission, advice
@@ -63,6 +63,7 @@ or was not copied, 2 usage error.
     "source",
     required=True,
     callback=check_servers,
+    is_eager=True,
     metavar="HOST:PORT,...[/PATH]",
     help="Where to copy from.",
 )
@@ -72,16 +73,20 @@ or was not copied, 2 usage error.
     default=DEFAULT_SERVERS,
     show_default=True,
     callback=check_servers,
+    is_eager=True,
     envvar="QUORATE_SERVERS",
     metavar="HOST:PORT,...[/PATH]",
     help="Where to copy to (QUORATE_SERVERS).",
 )
 @click.option(
-    "--from-auth", callback=read_user, metavar="USER:PASSWORD", help="Credentials for the source."
+    "--from-auth",
+    callback=partial(read_login, servers="source"),
+    metavar="USER:PASSWORD",
+    help="Credentials for the source.",
 )
 @click.option(
     "--auth",
-    callback=read_user,
+    callback=partial(read_login, servers="target"),
     envvar="QUORATE_AUTH",
     metavar="USER:PASSWORD",
     help="Credentials for the target; the superuser, if access control lists are in use "

@@ -2,12 +2,12 @@
 
 Read the files in this order. None imports a later one, not even for a type.
 
-    requests    requests, frames, host_selector, sasl, numbering, in_doubt_writes, lease, access
+    requests    requests, frames, host_selector, sasl, login, numbering, in_doubt_writes, lease, access
     pipeline    put_off, traffic
     services    session_state, watching, one_shot_watches, made_paths
     recipes     participant, contender, sweeper, parties, calls, cache, agenda, cluster_date, job
     session     lease_keeper, participants, effects, session
-    above it    shortcut, free_locks, draft, cuts, routing/, merging/, actors/
+    above it    shortcut, free_locks, draft, cuts, rotation, routing/, merging/, actors/
 
 Other code reads a part's attributes, and calls its methods to change them:
 

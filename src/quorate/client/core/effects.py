@@ -10,6 +10,7 @@ from enum import IntEnum
 from typing import Any, NamedTuple
 
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.login import Login
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import Inbox
@@ -45,6 +46,7 @@ class SessionSettings(NamedTuple):
             timeout. None: 0 until the first participant enters, then ``HANGUP_TIMEOUT_MS``.
         is_supervisor: ask for one of the sessions that groups reserve for their supervisors.
         is_relay: ask for a new read-only session on every connection, and accept no other.
+        login: a user whose password may change, in place of ``sasl`` or of ``credentials``.
     """
 
     endpoints: tuple[Endpoint, ...]
@@ -58,6 +60,7 @@ class SessionSettings(NamedTuple):
     hangup_timeout_ms: int | None = None
     is_supervisor: bool = False
     is_relay: bool = False
+    login: Login | None = None
 
 
 class Effects(NamedTuple):

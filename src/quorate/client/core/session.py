@@ -25,21 +25,23 @@ from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
 from quorate.client.core.lease_keeper import LeaseKeeper
+from quorate.client.core.login import Login, Refusals
 from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
 from quorate.client.core.requests import Origin, Request, internal
 from quorate.client.core.sasl import prove
 from quorate.client.core.session_state import RouterHooks, SessionState
-from quorate.client.core.traffic import MALFORMED, Reconnect, Traffic
+from quorate.client.core.traffic import MALFORMED, LoginRequired, Reconnect, Traffic
 from quorate.client.core.watching import WatchInbox, Watching
-from quorate.client.errors import ClientClosed
+from quorate.client.errors import AuthFailed, CertificateRefused, ClientClosed
 from quorate.client.values import EventKind, Session, State
 from quorate.errors import QuorateError
 from quorate.protocol.extensions import (
     OWN_CLIENT,
     OWN_RELAY,
     OWN_SUPERVISOR,
+    TLS_ONLY,
     Granted,
     SocketAddress,
     is_own_session,
@@ -56,6 +58,13 @@ STEADY_MS: Final = 1_000
 
 _NO_ENDS: Final = (("", 0), ("", 0))
 _EVENT_XID: Final = b"\xff\xff\xff\xff"
+_NEEDS_LOGIN: Final = (
+    "it requires a login; give a user and a password, and for SASL a URL with ?auth=sasl"
+)
+_NEEDS_TLS: Final = (
+    "it takes TLS only; give a CA certificate (tls_ca in the URL, --tls-ca), and a client "
+    "certificate if it requires one"
+)
 # Looking up a member of an enum costs as much as a call.
 _READY: Final = Phase.READY
 
@@ -121,6 +130,12 @@ class SessionCore(SessionState):
         self._hang_up = self._linger = False
         self._dial: Endpoint | None = None
         self._states: list[State] = []
+        self._login, self._refusals = settings.login, Refusals()
+        if settings.sasl is not None:
+            self._login = Login(settings.sasl[0], settings.sasl[1], is_sasl=True)
+        self._used: str | None = None  # the user's password in the last login
+        self._presented: str | None = None  # the one in a SASL exchange that is under way
+        self._was_connected = False
 
     # ---- driver interface ----------------------------------------------------------------------
 
@@ -180,6 +195,20 @@ class SessionCore(SessionState):
         if self.traffic.add_credentials(body) and self._phase is _READY:
             self._pending_replies += 1
             self.traffic.send(internal(requests.reauthenticate(body), self._on_auth_reply))
+
+    def may_change_to(self, password: str) -> bool:
+        """Whether the session is connected with another password, and can log in again."""
+        if self._login is None or (self._login.is_sasl and not self.is_own):
+            return False  # ZooKeeper allows a connection one SASL exchange
+        is_idle = self.state is State.CONNECTED and self._presented is None
+        return is_idle and not self.is_closing and password != self._used
+
+    def change_password(self, password: str) -> None:
+        """Log in again on the present connection; other requests go on meanwhile."""
+        assert self.may_change_to(password)
+        self._present(password)
+        if self.sibling is not None:
+            self.sibling.touch()
 
     def join_router(self, sibling: RouterHooks, lease_keeper: LeaseKeeper) -> None:
         """Become one of a router's sessions, with the lease keeper that groups need."""
@@ -261,6 +290,17 @@ class SessionCore(SessionState):
             self.lease.closed(by_node=by_node)
         if self._phase not in (Phase.BACKOFF, Phase.OVER):
             self._on_disconnect(reason)
+            self._judge(None)
+
+    def refused(self, reason: str, now_ms: int) -> None:
+        """Handle a connection that TLS has ended because of either side's certificate."""
+        if self._phase not in (Phase.DIALLING, Phase.HANDSHAKING):
+            self.closed(reason, now_ms, by_node=False)
+            return
+        self.now_ms = now_ms
+        if self.sibling is not None:
+            self.sibling.touch()
+        self._drop(reason, refusal=CertificateRefused(self._at_node(reason)))
 
     def received(self, chunk: bytes, now_ms: int) -> None:
         """Process received bytes."""
@@ -281,8 +321,13 @@ class SessionCore(SessionState):
                     self._on_handshake(frame)
         except Reconnect as leave:
             self._drop(str(leave), retry_same_node=leave.retry_same_node)
+        except LoginRequired:
+            self._on_login_refused(_NEEDS_LOGIN)
         except MALFORMED as error:
-            self._drop(f"it does not speak the protocol: {error}")
+            if self._phase is Phase.HANDSHAKING and chunk[:2] == TLS_ONLY[:2]:  # any TLS alert
+                self.refused(_NEEDS_TLS, now_ms)
+            else:
+                self._drop(f"it does not speak the protocol: {error}")
 
     def tick(self, now_ms: int) -> None:
         """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
@@ -424,13 +469,16 @@ class SessionCore(SessionState):
         if not self._hosts.endpoints:  # until ``use_nodes``
             self._phase_due_ms = self.now_ms + self.session.timeout_ms
             return
+        self.refusal = None
         self.endpoint = self._dial = self._hosts.choose()
         self._phase, self._dialled_ms = Phase.DIALLING, self.now_ms
         self._phase_due_ms = self.now_ms + self._hosts.attempt_timeout_ms(
             self.session.timeout_ms, may_be_far=self.sibling is not None
         )
 
-    def _drop(self, reason: str, *, retry_same_node: bool = False) -> None:
+    def _drop(
+        self, reason: str, *, retry_same_node: bool = False, refusal: QuorateError | None = None
+    ) -> None:
         """Close the connection, then reconnect to the next node or to the same one."""
         if self._phase is Phase.OVER:
             return
@@ -441,6 +489,40 @@ class SessionCore(SessionState):
         if retry_same_node:
             self._hosts.stay()
             self._phase_due_ms = self.now_ms
+        else:
+            self._judge(refusal)
+
+    def _judge(self, refusal: QuorateError | None) -> None:
+        """Count a failed attempt, and tell the callers if the cluster refuses this client.
+
+        A refused login closes the client. A refused certificate renews no session, so the client
+        goes on trying until somebody mends the files of either side.
+        """
+        if self._phase is Phase.OVER:
+            return
+        has_znodes = self.traffic.has_ephemerals and self.lease.left_ms(self.now_ms) > 0
+        verdict = self._refusals.judge(
+            refusal,
+            self.now_ms,
+            addresses=len(self._hosts.endpoints),
+            timeout_ms=self.session.timeout_ms,
+            is_running=self._was_connected or self.sibling is not None,
+            has_holds=bool(self.lease_keeper.holders) or has_znodes,
+        )
+        if (pause_ms := self._refusals.pause_ms) is not None:
+            self._phase_due_ms = min(self._phase_due_ms, self.now_ms + pause_ms)
+        if isinstance(verdict, CertificateRefused):
+            self.refusal, self.last_failure, self._hang_up = verdict, str(verdict), True
+            self.traffic.refuse(verdict)
+            for participant in self.participants:
+                self.participants.changed[participant] = None
+        elif verdict is not None:
+            self.failure = verdict
+            self.end()
+
+    def _at_node(self, reason: str) -> str:
+        group = f"group {self.group}, " if self.sibling is not None else ""
+        return f"{group}{self.endpoint}: {reason}"
 
     def _on_disconnect(self, reason: str) -> None:
         """Clean up after a lost connection and schedule the next attempt."""
@@ -450,8 +532,7 @@ class SessionCore(SessionState):
             self.traffic.expects_close or self.now_ms - self._ready_ms >= STEADY_MS
         ):
             self._hosts.succeeded()
-        group = f"group {self.group}, " if self.sibling is not None else ""
-        self.last_failure = f"{group}{self.endpoint}: {reason}"
+        self.last_failure, self._presented = self._at_node(reason), None
         self._phase = Phase.BACKOFF
         self._phase_due_ms = self.now_ms + self._hosts.wait_ms()
         self._limit_backoff()
@@ -573,20 +654,50 @@ class SessionCore(SessionState):
             is_new=self._is_new_session,
             is_quorate=is_own_session(password),
         )
-        if self.settings.sasl is None:
+        if self._login is None or not self._login.is_sasl:
             self._restore()
         else:
             self._phase = Phase.AUTHENTICATING
-            nonce = b"%032x" % self.rng.randrange(1 << 128)
-            prove(self.settings.sasl, nonce, self.traffic.send, self._on_auth_result)
+            self._present((self._untried_passwords() or [self._login.latest])[0])
 
-    def _on_auth_result(self, error: QuorateError | None) -> None:
-        """Continue after authentication; a failure is fatal, as every node would refuse."""
-        if error is None:
-            self._restore()
+    def _untried_passwords(self) -> list[str]:
+        assert self._login is not None
+        refused = self._refusals.passwords
+        return [each for each in self._login.passwords(self._used) if each not in refused]
+
+    def _present(self, password: str) -> None:
+        login = self._login
+        assert login is not None
+        if login.is_sasl:
+            self._presented = password
+            nonce = b"%032x" % self.rng.randrange(1 << 128)
+            prove((login.user, password), nonce, self.traffic.send, self._on_sasl_result)
         else:
-            self.failure = type(error)(f"group {self.group}: {error}") if self.sibling else error
-            self.end()
+            self._used = password
+            self._pending_replies += 1
+            request = requests.authenticate("digest", f"{login.user}:{password}".encode())
+            self.traffic.send(internal(request, self._on_auth_reply))
+
+    def _on_sasl_result(self, error: QuorateError | None) -> None:
+        if isinstance(error, AuthFailed):
+            self._on_login_refused(str(error))
+        elif error is not None:
+            self._drop(str(error))
+        elif self._login is not None and self._presented is not None:
+            self._login.known = self._presented
+            self._used, self._presented = self._presented, None
+            if self._phase is Phase.AUTHENTICATING:
+                self._restore()
+
+    def _on_login_refused(self, reason: str) -> None:
+        """Try an older password on this node, or else the next node."""
+        if self._login is not None and self._presented is not None:
+            reason = f"it does not accept the user {self._login.user!r} with this password"
+            self._refusals.passwords.append(self._presented)
+            if self._untried_passwords():
+                self._drop(reason, retry_same_node=True)
+                return
+        self._drop(reason, refusal=AuthFailed(self._at_node(reason)))
 
     def _restore(self) -> None:
         """Send what must precede other requests: credentials, watches and in-doubt probes."""
@@ -601,6 +712,9 @@ class SessionCore(SessionState):
             traffic.refuse_unchanged()
         self._pending_replies = len(traffic.credentials)
         self.one_shots.reconnected()
+        if self._login is not None and not self._login.is_sasl:
+            for password in reversed(self._login.passwords()):
+                self._present(password)
         for body in traffic.credentials:
             traffic.send(internal(requests.reauthenticate(body), self._on_auth_reply))
         for request in self.watching.restore(self._seen_zxid):
@@ -639,13 +753,14 @@ class SessionCore(SessionState):
         if not self._pending_replies:
             self._knows_limits = True  # only now, so no write precedes a refused login
             if self.state is not State.CONNECTED:
+                self._was_connected, self._refusals = True, Refusals()
                 self._set_state(State.CONNECTED)
 
     def _on_auth_reply(self, error: QuorateError | None) -> None:
         """Handle an auth reply; the client is CONNECTED once all credentials are accepted."""
         self._pending_replies -= 1
         if error is not None:
-            self._on_auth_result(error)
+            self._on_login_refused("it does not accept these credentials")
         else:
             self._connect_if_restored()
 

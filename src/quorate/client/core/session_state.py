@@ -45,6 +45,7 @@ class SessionState:
         is_closing: the client is closed or about to be.
         last_failure: why the last connection failed, for error messages.
         failure: the fatal error that closed the client.
+        refusal: why the nodes refuse the client, from that verdict until the next attempt.
         layout: the shard map and addresses that the node has sent; None on a single cluster.
         sibling: reports to the router, which has the client's other sessions; None without one.
     """
@@ -59,6 +60,7 @@ class SessionState:
         self.is_closing = False
         self.last_failure = "no node has answered yet"
         self.failure: QuorateError | None = None
+        self.refusal: QuorateError | None = None
         self.layout: Layout | None = None
         self.sibling: RouterHooks | None = None
         self._heard_ms = now_ms  # when bytes last arrived

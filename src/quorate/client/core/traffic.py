@@ -70,8 +70,9 @@ _NEWER_OPCODES: Final = (int(OpCode.CALL), int(OpCode.CUT))
 """A cluster that numbers writes may still answer these with UNIMPLEMENTED."""
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
 _VIEW_MISSING: Final = int(ErrorCode.VIEW_MISSING)
+_NO_LOGIN: Final = int(ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH)
 _ASK_ELSEWHERE: Final = frozenset(
-    map(int, (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED, _VIEW_MISSING))
+    map(int, (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED, _VIEW_MISSING, _NO_LOGIN))
 )
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
 
@@ -82,6 +83,10 @@ class Reconnect(Exception):
     def __init__(self, reason: str, *, retry_same_node: bool) -> None:
         super().__init__(reason)
         self.retry_same_node = retry_same_node
+
+
+class LoginRequired(Exception):
+    """The node has denied one of the session's own requests, for want of an accepted login."""
 
 
 class SendHooks(Protocol):
@@ -407,6 +412,7 @@ class Traffic:
 
         Raises:
             Reconnect: the session must reconnect.
+            LoginRequired: the node does not admit the session.
             one of MALFORMED: the reply is malformed.
         """
         _, xid, zxid, error = _HEADER(frame)
@@ -423,9 +429,12 @@ class Traffic:
         if not waiting or waiting[0].xid != xid:
             raise RemoteProtocolError(f"an answer to request {xid}, which is not the next")
         if error in _ASK_ELSEWHERE:
-            if error != _VIEW_MISSING:  # the next handshake tells if it expired or moved
+            if error == _NO_LOGIN:
+                if waiting[0].origin is _SESSION:
+                    raise LoginRequired
+            elif error != _VIEW_MISSING:  # the next handshake tells if it expired or moved
                 raise Reconnect("the session has expired or moved", retry_same_node=False)
-            if waiting[0].sendings < VIEW_SENDINGS_MAX and not waiting[0].is_settled:
+            elif waiting[0].sendings < VIEW_SENDINGS_MAX and not waiting[0].is_settled:
                 self.expects_close = True
                 raise Reconnect("it lacks the view of a snapshot", retry_same_node=False)
         request = waiting.popleft()
@@ -483,8 +492,8 @@ class Traffic:
             self.lease.note(request.sent_ms, now_ms)
         elif refusal is None:
             self.lease.prove(request.sent_ms, now_ms)
-        elif error == ErrorCode.THROTTLED_OP and request.sendings > 1:
-            # A node with a full disk refuses without looking for the result of an earlier sending.
+        elif request.sendings > 1 and error in (ErrorCode.THROTTLED_OP, _NO_LOGIN):
+            # A node gives these answers without looking for the result of an earlier sending.
             refusal = _lost(request, "the service refused it when it was sent again")
         else:
             self.expects_close |= error == ErrorCode.QUOTA_EXCEEDED
@@ -541,11 +550,18 @@ class Traffic:
                 )
                 self.finish(request, None, error)
 
+    def refuse(self, refusal: QuorateError) -> None:
+        """Fail the requests of callers, because no node admits the client for now."""
+        for request in list(self.pending()):
+            if request.origin is _CALLER and not request.is_settled:
+                is_unknown = request.kind is _WRITE and request.sendings > 0
+                self.finish(request, None, _lost(request, str(refusal)) if is_unknown else refusal)
+
     def end(self, failure: QuorateError | None) -> None:
         """Fail all pending requests because the client is closed."""
         for request in list(self.pending()):
             if request.kind is _WRITE and request.sendings:
-                error: QuorateError = _lost(request, "the client was closed")
+                error: QuorateError = _lost(request, str(failure or "the client was closed"))
             else:
                 error = failure or ClientClosed(f"{request.name}: the client was closed")
             self.finish(request, None, error)

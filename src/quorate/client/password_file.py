@@ -1,0 +1,59 @@
+"""The login of a URL with ``password_file``."""
+
+from __future__ import annotations
+
+import codecs
+from typing import Final
+
+from quorate.client.core.login import Login
+from quorate.client.log import warn
+from quorate.errors import UsageError
+from quorate.user_files import read_at_most, typed_path
+
+_BYTES_MAX: Final = 2048
+
+
+class PasswordFile(Login):
+    """A login whose password is the one line of a file.
+
+    Raises:
+        UsageError: the file cannot be used.
+    """
+
+    def __init__(self, user: str, file: str, *, is_sasl: bool) -> None:
+        self._path = typed_path(file).absolute()  # not resolved: Kubernetes swaps a link
+        super().__init__(user, self._read(), is_sasl=is_sasl)
+        self._is_pipe = not self._path.is_file()
+        self._failures = 0
+
+    def refresh(self) -> None:
+        """Read the file again; keep the last password if it cannot be used."""
+        if self._is_pipe:
+            return
+        try:
+            self.latest, self._failures = self._read(), 0
+        except UsageError as error:
+            self._failures += 1
+            if self._failures == 2:  # the first may have met a writer
+                warn("%s; the client keeps the last password", error)
+
+    def _read(self) -> str:
+        try:
+            with self._path.open("rb") as file:
+                return _password_in(read_at_most(file, _BYTES_MAX))
+        except (OSError, ValueError) as error:
+            reason = getattr(error, "strerror", None) or error
+            raise UsageError(f"password_file {self._path} cannot be used: {reason}") from None
+
+
+def _password_in(data: bytes | None) -> str:
+    if data is None:
+        raise ValueError(f"it has more than {_BYTES_MAX} bytes")
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # from PowerShell's >
+    try:
+        text = data.decode("utf-16" if is_wide else "utf-8-sig").strip("\r\n")
+    except UnicodeDecodeError:  # whose message shows a byte of the password
+        raise ValueError("it is not UTF-8") from None
+    if not text.strip() or "\n" in text:
+        raise ValueError("it must have the password alone, on one line")
+    return text

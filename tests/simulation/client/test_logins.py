@@ -1,0 +1,157 @@
+"""Refused logins and changing passwords, on nodes that need not agree on a user's password."""
+
+import asyncio
+from contextlib import contextmanager
+
+import pytest
+
+from quorate import CREATOR_ACL, AuthFailed, Sasl, State
+from quorate.node.security.sasl_users import UsersFile
+from support.virtual_time import in_virtual_time, until
+
+SECURED = {"nodes": 3, "required_schemes": frozenset({"sasl"})}
+ANN, BOB = Sasl("ann", "old"), Sasl("bob", "his")
+
+
+@pytest.fixture
+def accept(tmp_path):
+    """Make some nodes accept this password of ann, and no other. Connections stay open."""
+
+    def change(nodes, password):
+        path = tmp_path / f"users-{password}"
+        path.write_text(f"ann:{password}\nbob:his\n")
+        path.chmod(0o600)
+        for node in nodes:
+            node.core.service.authenticator.find_user = UsersFile(str(path)).find
+
+    return change
+
+
+@pytest.fixture
+def file(tmp_path):
+    (path := tmp_path / "password").write_text("old\n")
+    return path
+
+
+def url(cluster, file, auth="sasl"):
+    return f"quorate://ann@{cluster.hosts()}?auth={auth}&password_file={file}"
+
+
+@contextmanager
+def refused_within(seconds, match):
+    began = asyncio.get_running_loop().time()
+    with pytest.raises(AuthFailed, match=match):
+        yield
+    assert asyncio.get_running_loop().time() - began < seconds
+
+
+@pytest.mark.parametrize(("auth", "message"), [(ANN, "'ann'"), (None, "requires a login")])
+@in_virtual_time(**SECURED)
+async def test_a_wrong_or_missing_login_is_reported_at_once(cluster, accept, auth, message):
+    """That holds for opening, writes and locks, and also while a node is down."""
+    accept(cluster.nodes(), "new")
+    await asyncio.sleep(1)  # a new cluster waits for all of its nodes
+    cluster.stop(next(node for node in cluster.nodes() if node is not cluster.leader()))
+    with refused_within(0.5, message):
+        await cluster.connect(auth=auth).open()
+    for call in (lambda it: it.create("/a"), lambda it: it.lock("/l").acquire()):
+        async with cluster.connect(auth=auth, wait=False) as client:
+            with refused_within(0.5, message):
+                await call(client)
+
+
+@in_virtual_time(**SECURED, groups=2)
+async def test_a_group_that_refuses_the_login_is_named(cluster, accept):
+    """The other group still serves the client."""
+    accept(cluster.nodes(1), "new")
+    accept(cluster.nodes(2), "old")
+    async with cluster.connect(cluster.hosts(2), auth=ANN) as client:
+        with refused_within(1, "group 1.*'ann'"):
+            await client.lock("/l").acquire()
+        assert client.state is State.CONNECTED
+
+
+@in_virtual_time(**SECURED)
+async def test_a_holder_keeps_its_lock_while_one_node_admits_it(cluster, accept):
+    """It even waits for that node while it is down."""
+    accept(cluster.nodes(), "old")
+    async with cluster.connect(auth=ANN) as client, client.lock("/l") as hold:
+        last = next(node for node in cluster.nodes() if node is not cluster.leader())
+        accept([node for node in cluster.nodes() if node is not last], "new")
+        client._entry.reconnect("a test")
+        await client.create("/a")
+        with cluster.stop(last):
+            await asyncio.sleep(3)
+        await until(lambda: last.alive)
+        accept([last], "old")
+        await client.create("/b")
+        assert hold.is_sure
+
+
+@pytest.mark.parametrize(("down", "seconds"), [(0, 1), (1, 13)])
+@in_virtual_time(**SECURED)
+async def test_a_refused_holder_lets_its_session_expire(cluster, accept, down, seconds):
+    """It knows of the loss before the lock passes on."""
+    accept(cluster.nodes(), "old")
+    async with cluster.connect(auth=ANN) as ann, cluster.connect(auth=BOB) as bob:
+        hold = await ann.lock("/l").acquire()
+        accept(cluster.nodes(), "new")
+        for node in [node for node in cluster.nodes() if node is not cluster.leader()][:down]:
+            cluster.stop(node)
+        ann._entry.reconnect("a test")
+        with refused_within(seconds, "'ann'"):
+            await ann.create("/a")
+        assert not hold.is_sure
+        await bob.lock("/l").acquire(timeout_ms=12_000)
+
+
+@in_virtual_time(**SECURED, groups=2)
+async def test_a_client_moves_to_a_new_password_on_its_connections(cluster, accept, file, caplog):
+    """No connection breaks, even while the file has a password that the nodes do not know yet."""
+    nodes = cluster.nodes(1) + cluster.nodes(2)
+    accept(nodes, "old")
+    through_two = url(cluster, file).replace(cluster.hosts(1), cluster.hosts(2))
+    async with cluster.connect(through_two) as client, client.lock("/l") as hold:
+        links = dict(client._engine._links)
+
+        async def passwords_after(seconds):
+            for _ in range(10 * seconds):
+                await asyncio.gather(client.set("/", b""), asyncio.sleep(0.1))
+            return {core._used for core in client._engine.cores}
+
+        file.write_text("new\n")
+        assert await passwords_after(3) == {"old"}
+        assert "keeps the old password" in caplog.text
+        accept(nodes, "new")
+        assert await passwords_after(4) == {"new"}
+        assert client._engine._links == links
+        assert hold.is_sure
+
+
+@pytest.mark.parametrize(("text", "accepted"), [("new", "new"), ("typo", "old"), ("", "old")])
+@in_virtual_time(**SECURED)
+async def test_a_new_connection_reads_the_file_and_falls_back(
+    cluster, accept, file, text, accepted
+):
+    """Either password keeps the session."""
+    accept(cluster.nodes(), "old")
+    async with cluster.connect(url(cluster, file)) as client, client.lock("/l") as hold:
+        accept(cluster.nodes(), accepted)
+        file.write_text(text)
+        cluster.disconnect(client)
+        await client.create("/a", timeout_ms=200)
+        assert hold.is_sure
+
+
+@in_virtual_time()
+async def test_a_changed_digest_password_is_added_to_the_first(cluster, file):
+    """No node can tell which of them is right."""
+    async with cluster.connect(url(cluster, file, "digest")) as client:
+        await client.create("/old", acl=CREATOR_ACL)
+        async with cluster.connect(auth=("ann", "new")) as other:
+            await other.create("/new", acl=CREATOR_ACL)
+        file.write_text("new")
+        await asyncio.sleep(1.5)
+        for _ in range(2):
+            await asyncio.gather(client.get("/old"), client.get("/new"))
+            cluster.disconnect(client)
