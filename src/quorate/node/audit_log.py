@@ -188,7 +188,8 @@ def _describe(record: AuditRecord) -> Line:
             for each in record.acl.without_secrets().entries
         ]
     if record.method:
-        line["method"] = record.method.decode(errors="backslashreplace")
+        key = "change" if record.operation == "access" else "method"
+        line[key] = record.method.decode(errors="backslashreplace")
     return line
 
 

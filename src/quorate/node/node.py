@@ -488,6 +488,7 @@ class Node:
             gate = gate_of(settings)
             gate.warn_if_open()
             pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster, gate)
+            pages.has_teams = lambda: self._server.service.tree.state.is_gated
             pages.more["/snapshot"] = self._backups.answer
             add_zookeeper_pages(
                 pages,

@@ -19,6 +19,8 @@ from typing import Final, NamedTuple, TypeAlias
 from quorate.errors import RemoteProtocolError
 from quorate.objects.host import Host
 from quorate.objects.wire import PARKED, RESULT, UNSURE
+from quorate.protocol.access import Policy
+from quorate.protocol.access_changes import changes_between
 from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.groups import read_id
 from quorate.protocol.integers import header_at, int32_at
@@ -54,7 +56,7 @@ _SERIALS_BYTES: Final = 16  # of an exactly-once request, before the opcode of i
 _NAME_CHARACTERS_MAX: Final = 256
 _SET_ACL: Final = int(OpCode.SET_ACL)
 _FINISH: Final = int(OpCode.FINISH)
-_MAY_SET_ACL: Final = frozenset({_SET_ACL, int(OpCode.DECIDE), _FINISH})
+_MAY_SET_ACL: Final = frozenset({_SET_ACL, int(OpCode.DECIDE), _FINISH, int(OpCode.SET_ACCESS)})
 _NAMES: Final = {
     int(OpCode.SET_DATA): "set_data",
     int(OpCode.EXCHANGE): "merge",
@@ -78,7 +80,7 @@ class AuditRecord(NamedTuple):
         node: where the client was connected; 0 if its session had ended.
         identities: what the client had proved; see ``describe_identities``.
         acl: the znode's ACL after ``create`` and ``set_acl``.
-        method: the class and method of a ``call``.
+        method: the class and method of a ``call``; for ``access``, the change in words.
     """
 
     zxid: int
@@ -101,7 +103,7 @@ def describe_identities(identities: Identities) -> list[str]:
 
 
 class AuditingTree(Tree):
-    """A tree that notes changes of ACLs, and with ``with_data`` all other writes too.
+    """A tree that notes changes of ACLs and the policy, and with ``with_data`` all writes.
 
     Attributes:
         records: for the node to take.
@@ -152,11 +154,13 @@ class AuditingTree(Tree):
                     )
                 ):
                     return done + blocked[0], blocked[1]
-                frame, before = frames[at:stop], self.zxid
+                frame, before, policy = frames[at:stop], self.zxid, self.state.gate.policy
                 prepared = self._finished_by(frame[body_at:]) if opcode == _FINISH else None
                 replies = [] if out is None else out
                 if blocked := super().apply_frames(session_id, owner, frame, time_ms, replies):
                     return at, blocked[1]
+                if self.state.gate.policy.version != policy.version:
+                    self._note_policy(policy, time_ms, session_id)
                 if self.zxid != before and not REPLY_HEADER.unpack_from(replies[-1])[3]:
                     reply = replies[-1][REPLY_HEADER.size :]
                     if prepared is not None:
@@ -183,12 +187,17 @@ class AuditingTree(Tree):
         changes = _multi_changes(read_multi(Reader(prepared.parts), ALL_PARTS), reply)
         self._note(changes, date_ms, prepared.session_id, prepared.identities)
 
+    def _note_policy(self, old: Policy, date_ms: int, session_id: int) -> None:
+        found = changes_between(old, self.state.gate.policy)
+        changes = [("access", path, text.encode()) for path, text in found]
+        self._note(changes, date_ms, session_id, self.sessions[session_id].identities)
+
     def _note(
         self, changes: list[_Change], date_ms: int, session_id: int, identities: Identities
     ) -> None:
         session = self.sessions.get(session_id)
         for operation, path, method in changes:
-            if operation != "set_acl" and not self._with_data:
+            if operation not in ("set_acl", "access") and not self._with_data:
                 continue
             znode = self.znodes.get(path) if operation in ("create", "set_acl") else None
             self.records.append(

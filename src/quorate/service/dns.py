@@ -17,6 +17,8 @@ from typing import Final, NamedTuple
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, SHARED, queue
 from quorate.service.server import CoordinationServer
+from quorate.tree.acl import READ
+from quorate.tree.rights import LOOK_UP
 from quorate.tree.tree import Tree
 from quorate.tree.znode import is_public
 
@@ -151,6 +153,8 @@ class Zone:
         group, whole = self.tree.state.group, b"/".join((path, *labels[depth:]))
         if group is not None and group.trust.doubt:
             raise Elsewhere("this group cannot be sure of what it owns")
+        if not self._is_granted(whole, LOOK_UP):  # not even its group may show
+            return [], depth
         if group is not None and not group.owns(whole):
             raise Elsewhere(f"ask a node of group {group.shards.owner_of(whole)}")
         if group is not None and group.is_handed_over(whole):
@@ -162,7 +166,7 @@ class Zone:
         wanted = path + b"/" + label
         if b"/" in label:
             return b""
-        if wanted in self.tree.znodes:
+        if wanted in self.tree.znodes and self._is_granted(wanted, LOOK_UP):
             return wanted
         if len(self.tree.znodes[path or b"/"].children or ()) > CHILDREN_MAX:
             return b""
@@ -176,7 +180,13 @@ class Zone:
             return []
         children = list(islice(znode.children or (), CHILDREN_MAX))
         self.children_read += sum(1 + len(at) // 256 for at in children)  # names may be long
-        return children
+        if self._is_granted(path, READ):
+            return children
+        return [at for at in children if self._is_granted(at, LOOK_UP)]
+
+    def _is_granted(self, path: bytes, permission: int) -> bool:
+        """A query has no login, so only the grants to ``world:anyone`` count."""
+        return self.tree.state.gate.public.permits(path, permission)
 
     def _notes(self, path: bytes) -> list[bytes]:
         """Those of the members, or else that of the leader."""

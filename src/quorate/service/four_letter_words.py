@@ -8,7 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from quorate.protocol.four_letter import RESETS, ServerInfo, ServiceStatistics, View, answer_word
+from quorate.protocol.four_letter import (
+    ALLOWED_WORDS,
+    RESETS,
+    ServerInfo,
+    ServiceStatistics,
+    View,
+    answer_word,
+)
 from quorate.protocol.listings import ConnectionRow, WatchSummary
 from quorate.service.authenticator import plain_address
 from quorate.service.client import Client
@@ -20,6 +27,11 @@ from quorate.tree.watches import ClientWatches
 
 SORTED_MAX = 10_000
 """Maximum number of ephemerals per session that are sorted; more would take too long."""
+
+_NEEDS_OPERATOR = (
+    b" is not executed because the access policy is enabled.\n"
+    b"Operators find it under /commands on the admin address.\n"
+)
 
 
 class FourLetterWords:
@@ -41,11 +53,14 @@ class FourLetterWords:
         inspector = ServiceInspector(connections.clients, tree, watches)
         self.view = View(ServerInfo, statistics, inspector, settings.words, settings.list_max)
         self.format: Callable[[bytes, View], bytes] = answer_word
+        self._state = tree.state
         self._clients = connections.clients
         self._counters = connections.counters
 
     def answer(self, word: bytes) -> bytes:
         """Answer a four-letter word; for ``crst`` and ``srst``, if allowed, reset first."""
+        if self._state.is_gated and word in self.view.allowed and word not in ALLOWED_WORDS:
+            return word + _NEEDS_OPERATOR
         if word in RESETS and word in self.view.allowed:
             self.reset_counters(server=word == b"srst")
         return self.format(word, self.view)

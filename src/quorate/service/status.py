@@ -44,6 +44,15 @@ def object_fields(upkeep: ObjectUpkeep | None) -> dict[str, Any]:
     return {"objects": upkeep.switches.status(), "objects_frozen": frozen}
 
 
+def without_paths(status: dict[str, Any]) -> dict[str, Any]:
+    """A node's status for a caller who must not learn the names of znodes."""
+    status = {**status, "objects_frozen": ["(hidden)" for _ in status["objects_frozen"]]}
+    if "group" in status:
+        losses = [{**each, "paths": []} for each in status["group"]["losses"]]
+        status["group"] = {**status["group"], "losses": losses}
+    return status
+
+
 def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     """The group, its open transactions and what waits for them; nothing on a single cluster."""
     group, settings = service.tree.state.group, service.settings

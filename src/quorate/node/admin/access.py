@@ -1,7 +1,8 @@
 """The access rule of the admin address: who may ask for which page (docs/security.md). Pure.
 
 Pages have a ``Kind``. A public kind is open to all. The rest needs a credential (a token, or an
-operator's certificate), or a connection from loopback that no web page can have caused.
+operator's certificate), or a connection from loopback that no web page can have caused. While the
+tree's access policy is enabled, only a credential will do: teams' programs may run on this machine.
 
 Invariant: a page that is not classified here is treated as a change, the most closed kind.
 """
@@ -71,6 +72,7 @@ class Policy:
         subjects: of operators' certificates.
         needs_certificate: ``admin_tls`` is mutual.
         certificates_read_all: every valid certificate may read data and take backups.
+        has_teams: the tree's access policy is enabled; not a setting.
     """
 
     changes: str = "loopback"
@@ -80,6 +82,7 @@ class Policy:
     subjects: tuple[str, ...] = ()
     needs_certificate: bool = False
     certificates_read_all: bool = False
+    has_teams: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,12 +159,15 @@ def check(policy: Policy, caller: Caller, kind: Kind) -> Refusal | None:
 def _has_credential(policy: Policy, caller: Caller, kind: Kind) -> bool:
     if caller.token_name or caller.subject in policy.subjects:
         return True
-    may_read = kind in _HARMLESS or (policy.certificates_read_all and kind is not Kind.CHANGE)
+    reads_all = policy.certificates_read_all and not policy.has_teams
+    may_read = kind in _HARMLESS or (reads_all and kind is not Kind.CHANGE)
     return caller.subject is not None and may_read
 
 
 def _is_open(policy: Policy, caller: Caller, kind: Kind) -> bool:
     """Whether the page is open to this caller without a credential."""
+    if policy.has_teams and kind not in _HARMLESS:
+        return False
     if kind in policy.public:
         return True
     if policy.needs_certificate and caller.subject is None:
@@ -178,6 +184,8 @@ def _lacks_credential(policy: Policy, caller: Caller, kind: Kind) -> Refusal:
         advice += f", or add {caller.subject:.200} to the node's --admin-subjects"
     elif policy.needs_certificate:
         advice += ", or a certificate (--tls-cert)"
+    elif policy.has_teams and kind not in _HARMLESS:
+        advice += "; after `quorate access enable`, loopback is not enough"
     elif kind is Kind.BACKUP and policy.changes == "never":
         advice += "; with --admin-changes never, loopback is not enough"
     elif caller.is_proxied:

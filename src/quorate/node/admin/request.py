@@ -18,6 +18,7 @@ class AdminRequest:
         caller: who asks, for the audit log, such as ``token ops from 10.0.0.7``.
         content_type: of the body.
         body: at most 64 KiB.
+        hides_paths: the access policy is enabled, and the caller is no operator.
     """
 
     method: str
@@ -25,6 +26,7 @@ class AdminRequest:
     caller: str = ""
     content_type: str = ""
     body: bytes = b""
+    hides_paths: bool = False
 
     @property
     def path(self) -> str:

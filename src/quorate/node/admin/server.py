@@ -32,6 +32,7 @@ from quorate.node.admin.request import AdminRequest, Answer, Page, json_answer
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD
 from quorate.prometheus import CONTENT_TYPE
+from quorate.service.status import without_paths
 
 if TYPE_CHECKING:
     import h11
@@ -57,6 +58,7 @@ class AdminPages:
     Attributes:
         more: further pages, by path. Give each its class in ``access.py``.
         below: further pages, by path prefix; each ends in a slash.
+        has_teams: whether the tree's access policy is enabled.
     """
 
     def __init__(
@@ -71,6 +73,7 @@ class AdminPages:
         self._why_not_ready = why_not_ready
         self._metrics = metrics
         self.gate = gate or Gate()
+        self.has_teams: Callable[[], bool] = lambda: False
         self.more: dict[str, Page] = {}
         self.below: dict[str, Page] = {}
         if cluster is not None:
@@ -85,17 +88,20 @@ class AdminPages:
     def find(self, path: str) -> Page | None:
         """The page at this path."""
         if _ALSO.get(path, path) in _PAGES:
-            return lambda request: self.answer(request.method, path)
+            return lambda request: self.answer(
+                request.method, path, hides_paths=request.hides_paths
+            )
         return self.more.get(path) or self.below.get(path[: path.find("/", 1) + 1])
 
-    def answer(self, method: str, path: str) -> Answer:
+    def answer(self, method: str, path: str, *, hides_paths: bool = False) -> Answer:
         """Answer for a probe, ``/status`` or ``/metrics``."""
         path = _ALSO.get(path, path)
         assert path in _PAGES, path
         if method not in ("GET", "HEAD"):
             return 405, "text/plain", b"only GET\n"
         if path == "/status":
-            return json_answer(200, self._status())
+            status = self._status()
+            return json_answer(200, without_paths(status) if hides_paths else status)
         if path == "/metrics":
             return 200, CONTENT_TYPE, self._metrics().encode()
         if path == "/ready" and (reason := self._why_not_ready()):
@@ -189,14 +195,16 @@ class AdminConnection(asyncio.Protocol):
         caller = pages.gate.identify(self._transport, head.headers)
         method, target = head.method.decode("ascii"), head.target.decode("latin-1")
         content_type = caller.headers.get("content-type", "")
-        self._request = AdminRequest(method, target, str(caller), content_type)
+        policy = replace(pages.gate.policy, has_teams=pages.has_teams())
+        hides_paths = policy.has_teams and check(policy, caller, Kind.DATA) is not None
+        self._request = AdminRequest(method, target, str(caller), content_type, b"", hides_paths)
         page = pages.find(self._request.path)
         if method not in ("GET", "HEAD", "POST"):
             self._page = lambda _: (405, "text/plain", b"only GET, HEAD and POST\n")
         elif page is None:
             known = ", ".join((*_PAGES, *pages.more))
             self._page = lambda _: (404, "text/plain", f"not found; try {known}\n".encode())
-        elif refusal := check(pages.gate.policy, caller, kind_of(self._request.path)):
+        elif refusal := check(policy, caller, kind_of(self._request.path)):
             pages.refusals.log(caller.address, refusal.reason)
             # ZooKeeper's commands have their message under "error".
             content = dict.fromkeys(("words", "error"), str(refusal))
