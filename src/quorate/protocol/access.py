@@ -32,6 +32,7 @@ class Question(IntEnum):
     """What ``get access`` asks for."""
 
     POLICY = 0  # -> policy; for superusers
+    SESSIONS = 1  # long id -> some of the sessions after it, in order; for superusers
     USAGE = 2  # -> quotas, with what this group uses in place of the limits; for superusers
 
 
@@ -65,6 +66,20 @@ class Policy(NamedTuple):
     users: dict[str, list[Secrets]]
     grants: list[Grant]
     quotas: dict[bytes, Allowance]
+
+
+class SessionRow(NamedTuple):
+    """A session, for an operator who is about to change the policy.
+
+    Attributes:
+        uses_old_password: it has logged in with the older of a user's two passwords.
+        ephemerals: some of its ephemeral znodes, each with another parent.
+    """
+
+    session_id: int
+    identities: tuple[tuple[str, str], ...]
+    uses_old_password: bool
+    ephemerals: list[bytes]
 
 
 def no_policy() -> Policy:
@@ -112,6 +127,23 @@ def read_quotas(reader: Reader) -> dict[bytes, Allowance]:
         path = reader.string()
         quotas[path] = Allowance(reader.int64(), reader.int64())
     return quotas
+
+
+def encode_session_row(row: SessionRow) -> bytes:
+    """Encode one row; an answer has a count before its rows."""
+    texts = [encode_buffer(text.encode()) for identity in row.identities for text in identity]
+    head = LONG.pack(row.session_id) + INT.pack(len(row.identities)) + b"".join(texts)
+    return head + bytes([row.uses_old_password]) + encode_strings(row.ephemerals)
+
+
+def read_session_rows(reader: Reader) -> list[SessionRow]:
+    """Decode the answer to ``Question.SESSIONS``."""
+    rows = []
+    for _ in range(reader.count(17)):
+        session_id = reader.int64()
+        identities = tuple([(_text(reader), _text(reader)) for _ in range(reader.count(8))])
+        rows.append(SessionRow(session_id, identities, reader.boolean(), reader.strings()))
+    return rows
 
 
 def _text(reader: Reader) -> str:

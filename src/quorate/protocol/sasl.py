@@ -43,10 +43,11 @@ _UNKNOWN_USER: Final = (bytes(16),)
 
 
 class Proof(NamedTuple):
-    """An authenticated user, and the ``rspauth`` to send back."""
+    """An authenticated user, the ``rspauth`` to send back, and the hash that matched."""
 
     user: str
     confirmation: bytes
+    secret: bytes
 
 
 def secrets_of(user: str, password: str) -> Secrets:
@@ -81,14 +82,18 @@ class Exchange:
 
     Args:
         random_bytes: unguessable; ``NONCE_BYTES`` of them.
+
+    Attributes:
+        user: the name in the response, proved or not.
     """
 
-    __slots__ = ("_is_over", "_nonce")
+    __slots__ = ("_is_over", "_nonce", "user")
 
     def __init__(self, random_bytes: bytes) -> None:
         assert len(random_bytes) == NONCE_BYTES
         self._nonce = b64encode(random_bytes)
         self._is_over = False
+        self.user = ""
 
     def challenge(self) -> bytes:
         return b'realm="%b",nonce="%b",charset=utf-8,algorithm=md5-sess' % (REALM, self._nonce)
@@ -106,7 +111,7 @@ class Exchange:
         fields = _read_directives(response)
         if fields is None or not self._is_for_us(fields):
             return None
-        user = _decode(fields[b"username"])
+        user = self.user = _decode(fields[b"username"])
         if fields.get(b"authzid", fields[b"username"]) != fields[b"username"]:
             return None  # acting as another user is not supported
         secrets = find(user)
@@ -114,7 +119,7 @@ class Exchange:
             key = _session_key(secret, fields)
             expected = _answer(key, fields, b"AUTHENTICATE:")
             if compare_digest(expected, fields[b"response"]) and secrets is not None:
-                return Proof(user, b"rspauth=" + _answer(key, fields, b":"))
+                return Proof(user, b"rspauth=" + _answer(key, fields, b":"), secret)
         return None
 
     def _is_for_us(self, fields: dict[bytes, bytes]) -> bool:

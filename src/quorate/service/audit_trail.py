@@ -29,6 +29,7 @@ from quorate.protocol.zookeeper import MULTI_HEADER, REPLY_HEADER, STAT, OpCode
 from quorate.service.settings import ServiceSettings
 from quorate.tree.acl import Acl, Identities
 from quorate.tree.group.ledger import Prepared
+from quorate.tree.logins import without_notes
 from quorate.tree.multi import (
     ALL_PARTS,
     CREATES,
@@ -97,7 +98,8 @@ class AuditRecord(NamedTuple):
 def describe_identities(identities: Identities) -> list[str]:
     """Identities as ``scheme:name``, shortened, and without the hash of a password."""
     names = [
-        (scheme, name.split(":")[0] if scheme == "digest" else name) for scheme, name in identities
+        (scheme, name.split(":")[0] if scheme == "digest" else name)
+        for scheme, name in without_notes(identities)
     ]
     return [f"{scheme}:{name[:_NAME_CHARACTERS_MAX]}" if name else scheme for scheme, name in names]
 

@@ -10,11 +10,12 @@ through the log, so that all replicas authorize alike; credentials stay on this 
 
 In a group, the groups' secret proves the identity ``supervisor``, which no ACL can name.
 
-No ACL checks and no I/O here: the caller supplies the certificate's subject and a user lookup.
+No ACL checks and no I/O here: the caller supplies the certificate's subject and a lookup of the
+users in the node's file. The access policy has further users; a name may be in both.
 
 Invariants:
     * a cleartext password never leaves this module; logs, snapshots and other nodes see digests,
-      and for ``sasl`` names only
+      and for ``sasl`` names and notes (``tree/logins.py``)
     * one connection adds at most ``IDENTITIES_MAX`` identities to its session, and ``supervisor``
     * where authentication is required, nothing is read, written or watched before it
 """
@@ -36,6 +37,8 @@ from quorate.protocol.sasl import NONCE_BYTES, Exchange, Secrets
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, OpCode, decode_auth_request
 from quorate.service.batch import Identity
 from quorate.service.settings import ServiceSettings
+from quorate.tree.gate import Gate
+from quorate.tree.logins import password_note
 
 IDENTITIES_MAX: Final = 64
 
@@ -65,9 +68,19 @@ class Credentials:
         is_admitted: it has authenticated with a required scheme, or none is required.
         exchange: the SASL challenge it has to answer.
         confirmation: SASL ``rspauth``, which proves that this node knows the password too.
+        file_users: the SASL users whose password it has proved by the node's file.
+        refusal: why its SASL login failed, for the node's log.
     """
 
-    __slots__ = ("confirmation", "exchange", "identities", "is_admitted", "subject")
+    __slots__ = (
+        "confirmation",
+        "exchange",
+        "file_users",
+        "identities",
+        "is_admitted",
+        "refusal",
+        "subject",
+    )
 
     def __init__(self, *, is_admitted: bool = False) -> None:
         self.subject = ""
@@ -75,6 +88,8 @@ class Credentials:
         self.is_admitted = is_admitted
         self.exchange: Exchange | None = None
         self.confirmation = b""
+        self.file_users: tuple[str, ...] = ()
+        self.refusal = ""
 
     def set_subject(self, subject: str) -> None:
         """Record the subject of the client's certificate; ignore one that is too long."""
@@ -88,14 +103,18 @@ class Authenticator:
     Args:
         settings: superusers and required schemes.
         random_bytes: secure random source.
+        gate: has the access policy.
 
     Attributes:
-        find_user: returns a SASL user's password hashes; None disables SASL.
+        find_user: returns the password hashes of a user in the node's file; None without a file.
         prove: the only reader of passwords; a replay replaces it by its recorded results.
     """
 
-    def __init__(self, settings: ServiceSettings, random_bytes: Callable[[int], bytes]) -> None:
+    def __init__(
+        self, settings: ServiceSettings, random_bytes: Callable[[int], bytes], gate: Gate
+    ) -> None:
         self._settings = settings
+        self._gate = gate
         self._random_bytes = random_bytes
         self.find_user: Callable[[str], Secrets | None] | None = None
         self.prove: Callable[[Credentials, str, bytes], tuple[Identity, ...]] = self._prove
@@ -109,7 +128,7 @@ class Authenticator:
         """The identities that an ``auth`` or ``sasl`` request proves; if none, call ``answer``."""
         try:
             if _opcode(frame) == OpCode.SASL:
-                return self._admit(credentials, self._check_sasl(credentials, frame))
+                return self._check_sasl(credentials, address, frame)
             request = decode_auth_request(frame, REQUEST_HEADER.size)
             if request.scheme == "ip":  # proves what is known anyway, as in ZooKeeper
                 return (("ip", plain_address(address)),)
@@ -127,28 +146,57 @@ class Authenticator:
         """The reply body for a successful authentication."""
         if _opcode(frame) != OpCode.SASL:
             return b""
+        if _token(frame) == b"":
+            return self._challenge(credentials)
         return encode_buffer(credentials.confirmation)
 
     def answer(self, credentials: Credentials, frame: bytes) -> tuple[int, bytes]:
         """Error and body for a request that proved no identity: a SASL challenge or a failure."""
         if _opcode(frame) != OpCode.SASL:
             return ErrorCode.AUTH_FAILED, b""
-        if self.find_user is not None and _token(frame) == b"":
-            credentials.exchange = Exchange(self._random_bytes(NONCE_BYTES))
-            return ErrorCode.OK, encode_buffer(credentials.exchange.challenge())
+        if self.find_user is None and not self._gate.policy.users:
+            credentials.refusal = "there is no sasl_users file, and the access policy has no users"
+        elif _token(frame) == b"":
+            return ErrorCode.OK, self._challenge(credentials)
         is_required = "sasl" in self._settings.required_schemes
         error = ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH if is_required else ErrorCode.AUTH_FAILED
         return error, NULL  # the one error with a body: Java's client reads it
 
-    def _check_sasl(self, credentials: Credentials, frame: bytes) -> list[Identity]:
+    def _challenge(self, credentials: Credentials) -> bytes:
+        credentials.exchange = Exchange(self._random_bytes(NONCE_BYTES))
+        return encode_buffer(credentials.exchange.challenge())
+
+    def _check_sasl(
+        self, credentials: Credentials, address: str, frame: bytes
+    ) -> tuple[Identity, ...]:
         token, exchange = _token(frame), credentials.exchange
-        if not token or exchange is None or self.find_user is None:
-            return []
-        proof = exchange.check(token, self.find_user)
+        if token == b"" and credentials.confirmation and self._gate.policy.version:
+            # A later login may use a password that this node has yet to apply. So its challenge
+            # waits for an entry of the log, as that of the first login did for the handshake's.
+            return (("ip", plain_address(address)),)
+        if not token or exchange is None:
+            return ()
+        proof = exchange.check(token, self._secrets_of)
         if proof is None:
-            return []
-        credentials.confirmation = proof.confirmation
-        return [("sasl", proof.user)]
+            credentials.refusal = f"unknown user or wrong password: {exchange.user[:80]!r}"
+            return ()
+        user, credentials.confirmation = proof.user, proof.confirmation
+        proved = self._admit(credentials, [("sasl", user)])
+        if not proved:
+            return ()
+        credentials.file_users = tuple([each for each in credentials.file_users if each != user])
+        for secrets in reversed(self._gate.policy.users.get(user, [])):
+            if proof.secret in secrets and proof.secret not in self._in_file(user):
+                return (*proved, password_note(user, secrets))
+        credentials.file_users += (user,)
+        return proved
+
+    def _in_file(self, user: str) -> Secrets:
+        return () if self.find_user is None else self.find_user(user) or ()
+
+    def _secrets_of(self, user: str) -> Secrets | None:
+        stored = [each for secrets in self._gate.policy.users.get(user, []) for each in secrets]
+        return (*self._in_file(user), *stored) or None
 
     def _admit_supervisor(self, credentials: Credentials, secret: bytes) -> tuple[Identity, ...]:
         """Supervisors have no other credentials, so the secret also stands for a required one."""

@@ -20,6 +20,7 @@ from quorate.service.refusal_order import may_follow, note_refused
 from quorate.service.settings import ServiceSettings
 from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
 from quorate.tree.acl import WRITE
+from quorate.tree.logins import with_identity
 from quorate.tree.once import reply_to_refused
 from quorate.tree.paths import CONFIG
 from quorate.tree.refused import Refused
@@ -145,14 +146,14 @@ class RareRequests:
         if client.is_read_only:
             identities = self._authenticator.prove(client.credentials, client.address, frame)
             if identities:  # valid on this connection only
-                known = session.identities
-                session.identities = (*known, *(new for new in identities if new not in known))
+                for identity in identities:
+                    session.identities = with_identity(session.identities, identity)
                 self.confirm_identities(client, frame)
                 return
         error, body = self._authenticator.answer(client.credentials, frame)
         client.notify(encode_reply(REQUEST_HEADER.unpack_from(frame)[1], _NO_ZXID, error, body))
         if error:
-            self._connections.close(client, "authentication failed")
+            self._connections.close(client, "authentication failed", client.credentials.refusal)
 
     def confirm_identities(self, client: Client, frame: bytes) -> None:
         """Answer an ``auth`` whose identities the session has now."""

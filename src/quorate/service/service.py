@@ -82,7 +82,7 @@ class ClientService(RequestHandler):
             settings.watches_per_connection_max, settings.watches_max
         )
         self.tree = tree = make_tree(watches, settings) if tree is None else tree
-        self.authenticator = authenticator = Authenticator(settings, random_bytes)
+        self.authenticator = authenticator = Authenticator(settings, random_bytes, tree.state.gate)
         self.reconfigurations = reconfigs = Reconfigurations(is_allowed=settings.reconfigurable)
         self.members = ConfigZnodeWriter(random_bytes, settings)
         self.submissions = log = Submissions(settings.overload_bytes)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from heapq import nsmallest
+from typing import Final
+
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.access import (
     ANY_OLDER,
@@ -9,20 +12,28 @@ from quorate.protocol.access import (
     POLICY_BYTES_MAX,
     Policy,
     Question,
+    SessionRow,
     encode_policy,
     encode_quotas,
+    encode_session_row,
     read_policy,
 )
-from quorate.protocol.jute import Reader
+from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.tree.acl import READ, Entry, is_valid_entry
-from quorate.tree.paths import ROOT, SYSTEM, is_valid_path
+from quorate.tree.logins import uses_old_password, without_notes
+from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.rights import ALL, is_operator
-from quorate.tree.sessions import Session
+from quorate.tree.sessions import STAGED, Session
 from quorate.tree.state import State, Transaction
+
+_PAGE_SESSIONS: Final = 2_000
+_PAGE_BYTES: Final = 256 << 10
+_SAMPLE_PATHS: Final = 16
+_SAMPLE_PATH_BYTES: Final = 4_096
 
 
 def why_invalid(policy: Policy) -> str:
@@ -86,6 +97,30 @@ def answer(state: State, session: Session, reader: Reader) -> bytes:
     _require_operator(state, session)
     if question == Question.POLICY:
         return encode_policy(state.gate.policy)
+    if question == Question.SESSIONS:
+        return _sessions(state, reader)
     if question == Question.USAGE:
         return encode_quotas(state.usage())
     raise Refused(ErrorCode.UNIMPLEMENTED)
+
+
+def _sessions(state: State, reader: Reader) -> bytes:
+    """One page of the sessions that a client can use."""
+    try:
+        after_id = reader.int64()
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    later = [key for key, it in state.sessions.items() if key > after_id and it.standing < STAGED]
+    rows: list[bytes] = []
+    size_bytes = 0
+    for session_id in nsmallest(_PAGE_SESSIONS, later):
+        session = state.sessions[session_id]
+        by_parent = {parent_of(path): path for path in sorted(session.ephemerals)}
+        sample = [path[:_SAMPLE_PATH_BYTES] for path in list(by_parent.values())[:_SAMPLE_PATHS]]
+        is_old = uses_old_password(state.gate.policy, session.identities)
+        row = SessionRow(session_id, without_notes(session.identities), is_old, sample)
+        rows.append(encode_session_row(row))
+        size_bytes += len(rows[-1])
+        if size_bytes > _PAGE_BYTES:
+            break
+    return INT.pack(len(rows)) + b"".join(rows)

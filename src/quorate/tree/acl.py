@@ -21,6 +21,7 @@ from typing import Final, NamedTuple, TypeAlias
 from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import ErrorCode, Permission
+from quorate.tree.logins import OWED, PASSWORD
 from quorate.tree.refused import Refused
 
 Identities: TypeAlias = tuple[tuple[str, str], ...]
@@ -36,7 +37,7 @@ ADMIN: Final = int(Permission.ADMIN)
 _SASL_SUPER: Final = ("sasl", "super")
 """As in ZooKeeper, this SASL user matches every ``sasl`` entry, but no other scheme."""
 
-_NOT_GRANTED: Final = frozenset({"ip", "super", SUPERVISOR_SCHEME})
+_NOT_GRANTED: Final = frozenset({"ip", "super", SUPERVISOR_SCHEME, PASSWORD, OWED})
 
 ENTRY_SIZE_MIN: Final = 12
 """Bytes of the smallest entry on the wire: the bits and two empty strings."""

@@ -26,6 +26,7 @@ from quorate.protocol.zookeeper import (
 )
 from quorate.tree import access_requests, merging, object_calls
 from quorate.tree.acl import ADMIN, OPEN_ACL, READ
+from quorate.tree.logins import without_notes
 from quorate.tree.paths import ROOT
 from quorate.tree.refused import Refused
 from quorate.tree.rights import LOOK_UP
@@ -346,7 +347,7 @@ def _only_in_groups(_request: Request, _: Reader) -> bytes:
 
 
 def _who_am_i(request: Request, _: Reader) -> bytes:
-    identities = request.session.identities
+    identities = without_notes(request.session.identities)
     parts = [INT.pack(len(identities))]
     for scheme, id_ in identities:
         user = id_.partition(":")[0] if scheme == "digest" else id_

@@ -54,6 +54,7 @@ from quorate.tree.classes import Switch
 from quorate.tree.effects import Effects
 from quorate.tree.group import reads as group_reads
 from quorate.tree.group.group import Group
+from quorate.tree.logins import with_identity
 from quorate.tree.parking import END_FRAME
 from quorate.tree.paths import ROOT
 from quorate.tree.quotas import QUOTA, Excess
@@ -292,10 +293,10 @@ class Tree:
         session = self._state.sessions.get(session_id)
         if session is None or session.owner != owner:
             return False
-        identity = (scheme, id)
-        if identity not in session.identities:
+        identities = with_identity(session.identities, (scheme, id))
+        if identities != session.identities:
             self._state.touch_session(session)
-            session.identities = (*session.identities, identity)
+            session.identities = identities
         return True
 
     def expire_session(self, session_id: int) -> bool:

@@ -28,7 +28,7 @@ def test_a_response_of_pure_sasl_as_recorded():
         b'digest-uri="zookeeper/zk-sasl-md5",response=2bf5eb0baeedec614c01a49c6cf6d655'
     )
     proof = exchange().check(response, USERS.get)
-    assert proof == ("bob", b"rspauth=244c55db3f334f1f56f343c0631da300")
+    assert proof == ("bob", b"rspauth=244c55db3f334f1f56f343c0631da300", USERS["bob"][0])
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,11 @@ from quorate.protocol.access import (
     Allowance,
     Policy,
     Question,
+    SessionRow,
     encode_policy,
     read_policy,
     read_quotas,
+    read_session_rows,
 )
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import OpCode
@@ -41,6 +43,11 @@ def get_policy() -> Request[Policy]:
 def usage() -> Request[dict[bytes, Allowance]]:
     """Read how much one group uses of each quota of the policy."""
     return inquiry(Question.USAGE, read_quotas)
+
+
+def sessions(after_id: int) -> Request[list[SessionRow]]:
+    """Read the next sessions of one group, by rising id; none at the end. Start with 0."""
+    return inquiry(Question.SESSIONS, read_session_rows, more=LONG.pack(after_id))
 
 
 def set_policy(policy: Policy, replaced_version: int) -> Request[None]:

@@ -130,7 +130,10 @@ ACCESS_SETTINGS: tuple[Setting, ...] = (
 
 
 def check_access(
-    required_schemes: tuple[str, ...], users: UsersFile | None, tls: TlsSettings
+    required_schemes: tuple[str, ...],
+    users: UsersFile | None,
+    tls: TlsSettings,
+    superusers: tuple[str, ...],
 ) -> None:
     """Refuse settings that would keep every client out.
 
@@ -138,10 +141,12 @@ def check_access(
         SettingsError: none of the required schemes is available.
     """
     has_certificates = bool(tls.client_tls_listen) and tls.client_tls == "mutual"
-    can_be_had = {"digest": True, "sasl": users is not None, "x509": has_certificates}
+    # The users of the access policy are unknown here; without a superuser nobody could manage them.
+    has_users = users is not None or any(each.startswith("sasl:") for each in superusers)
+    can_be_had = {"digest": True, "sasl": has_users, "x509": has_certificates}
     if required_schemes and not any(can_be_had[scheme] for scheme in required_schemes):
         raise SettingsError(
             f"--require-auth is {','.join(required_schemes)}, but no client could authenticate "
-            "that way: sasl needs --sasl-users, x509 needs --client-tls-listen with --client-tls "
-            "mutual"
+            "that way: sasl needs --sasl-users, or a user of `quorate access` in --superusers; "
+            "x509 needs --client-tls-listen with --client-tls mutual"
         )
