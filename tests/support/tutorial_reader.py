@@ -2,7 +2,7 @@
 
 | block | what the reader does |
 |---|---|
-| ``python`` | saves it under the name in its first line |
+| ``python``, ``toml`` | saves it under the name in its first line |
 | ``diff`` | makes that edit in the one file that it fits |
 | ``sh`` | types it: ``quorate up`` in the first terminal, after Ctrl-C; all else in the second |
 | ``text`` | waits until the terminal shows it. A line ``...`` stands for any lines |
@@ -66,7 +66,8 @@ class Reader:
         with self._cluster, self._terminal(self._second, "bash") as self._shell:
             steps = {"python": self.save, "diff": self._edit, "sh": self._type, "text": self._see}
             for language, code in blocks:
-                steps[language](code)
+                step = self.save if language == "toml" else steps[language]
+                step(on_ports(code, self._base_port))
 
     def save(self, code: str) -> None:
         """Write a block to the file that its first line names."""
@@ -101,7 +102,7 @@ class Reader:
         assert code == "0\n" or may_fail, f"{command}{self._second.read_text()}"
 
     def _see(self, shown: str) -> None:
-        shown = self._steady(on_ports(shown, self._base_port))
+        shown = self._steady(shown)
         if self._command.startswith("quorate up"):  # the nodes report in any order
             seen = self._steady(self._first.read_text()).splitlines()
             for line in shown.splitlines():

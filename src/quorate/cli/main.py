@@ -50,6 +50,10 @@ _BY_PURPOSE = {
             "Add, remove and replace nodes, transfer leadership, and show cluster status.",
         ),
         "groups": ("quorate.cli.groups", "Show several groups; spread or place paths among them."),
+        "access": (
+            "quorate.cli.access.group",
+            "Add users, and confine each team to a subtree with a quota.",
+        ),
         "snapshot": (
             "quorate.cli.snapshot.group",
             "Back up a running cluster; check and restore backups.",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import codecs
-from typing import Final
+from typing import BinaryIO, Final
 
 from quorate.client.core.login import Login
 from quorate.client.log import warn
@@ -40,13 +40,15 @@ class PasswordFile(Login):
     def _read(self) -> str:
         try:
             with self._path.open("rb") as file:
-                return _password_in(read_at_most(file, _BYTES_MAX))
+                return read_password(file)
         except (OSError, ValueError) as error:
             reason = getattr(error, "strerror", None) or error
             raise UsageError(f"password_file {self._path} cannot be used: {reason}") from None
 
 
-def _password_in(data: bytes | None) -> str:
+def read_password(file: BinaryIO) -> str:
+    """The one line of a file, as editors and shells save it; raises ``ValueError`` with why not."""
+    data = read_at_most(file, _BYTES_MAX)
     if data is None:
         raise ValueError(f"it has more than {_BYTES_MAX} bytes")
     is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # from PowerShell's >

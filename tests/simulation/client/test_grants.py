@@ -3,7 +3,11 @@
 import pytest
 
 import quorate
-from support.teams import WITH_OPERATOR, two_teams
+from quorate.protocol.access import Grant
+from quorate.service.dns import Zone
+from quorate.tree.acl import READ
+from quorate.tree.tree import Tree
+from support.teams import WITH_OPERATOR, grant, set_policy, two_teams
 from support.virtual_time import in_virtual_time
 
 
@@ -19,3 +23,30 @@ async def test_a_grant_covers_what_existed_before(cluster, client):
         async with cluster.connect() as stranger:
             with pytest.raises(quorate.NoAuth):
                 await stranger.exists("/a")
+
+
+@in_virtual_time(**WITH_OPERATOR)
+async def test_dns_shows_only_what_everybody_may_read(cluster):
+    """A closed name does not even exist there, however it is spelled."""
+    async with two_teams(cluster) as (_, a, _), a.members("/a/Web").join(b"10.0.0.7:80"):
+        await a.create("/a/secret")
+        names = Zone(cluster.tree(), shows_tree=True)
+        assert names.find([b"a"]) is names.find([b"a", b"web"]) is None
+        public = Grant(b"/a/Web", "world", "anyone", READ)
+        await set_policy(cluster, grants=[grant("/a", "a"), public])
+        assert names.find([b"a", b"web"]).notes == [b"10.0.0.7:80"]
+        assert names.find([b"a", b"secret"]) is None
+
+
+@in_virtual_time(**WITH_OPERATOR)
+async def test_a_snapshot_has_the_policy(cluster):
+    """So has the digest; and a tree that loads a snapshot without one forgets its own."""
+    copy, without = Tree(), list(cluster.tree().snapshot())
+    async with two_teams(cluster):
+        copy.restore(cluster.tree().snapshot())
+        assert copy.state.is_gated
+        assert copy.digest() == cluster.tree().digest()
+        copy.state.set_policy(copy.state.gate.policy._replace(grants=[]))
+        assert copy.digest() != cluster.tree().digest()
+    copy.restore(without)
+    assert not copy.state.is_gated

@@ -1,0 +1,1 @@
+"""``quorate access``: users, grants and quotas (docs/teams.md)."""
