@@ -1,6 +1,6 @@
 """How clients take turns at cutting, and share the cuts that count (docs/groups-protocol.md).
 
-Both requests pass through the root group's log and need no permission. Their replies come from
+Both requests pass through the root group's log and need any one grant. Their replies come from
 soft state, so they must not be numbered: a stored reply has to be the same on every node.
 
     turn       long floor | int max age  -> long mark | long shared | int age | int pause | int wait

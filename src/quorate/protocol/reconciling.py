@@ -66,7 +66,7 @@ class Loss(NamedTuple):
     """A shard or a transaction that the loss of a group has affected.
 
     Attributes:
-        text: names only what every client may know.
+        text: names no path but that of a shard, before its last colon.
         paths: those that the transaction writes in this group.
     """
 
@@ -115,6 +115,11 @@ class GroupReport(NamedTuple):
     is_moving: bool
     details: Details
     is_released: bool = False
+
+
+def shard_of(loss: Loss) -> bytes:
+    """The path that a loss is about; empty for a transaction."""
+    return loss.text.rpartition(":")[0].encode()
 
 
 def loss_fields(loss: Loss) -> dict[str, Any]:

@@ -5,7 +5,8 @@ below it. The root group owns ``/``. Each group has a ``/zookeeper`` of its own.
 
     shard map   long version | buffer groups | int last group
                 | int count | (string top | int group | buffer ranges) ...
-    layout      int group | buffer namespace | directory | shard map | unless 0: long restored zxid
+    layout      int group | buffer namespace | directory | shard map
+                | unless 0 and the last: long restored zxid | if the map is partial: strings scope
 
 A node of a group appends its layout to the reply to ``negotiate``. When that changes, it sends
 each connection that has negotiated an event of type ``LAYOUT_EVENT`` with the layout for a path,
@@ -17,12 +18,12 @@ it: they route alike without it, and would refuse to delete a path that they kno
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 from zlib import crc32
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.directory import GROUP_NUMBER_MAX, Directory, encode_directory, read_directory
-from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 
 ROOT_GROUP: Final = 1
 OWN_GROUP: Final = 0
@@ -38,6 +39,9 @@ TOP_LEVELS_MAX: Final = 16
 
 LAYOUT_EVENT: Final = 0x7175
 ROSTER_PREFIX: Final = b"/zookeeper/groups/"
+
+Scope: TypeAlias = tuple[bytes, ...]
+"""A client's granted paths. The rows at, above and below them decide all owners that it needs."""
 
 _MIXER: Final = 0x1E3779B1  # odd, and small enough for a product of 62 bits
 _ROOT: Final = b"/"
@@ -60,6 +64,10 @@ def roster_path(group: int) -> bytes:
 def is_within(path: bytes, top: bytes) -> bool:
     """Whether ``path`` is ``top`` or below it."""
     return path == top or top == _ROOT or path.startswith(top + b"/")
+
+
+def _is_in_scope(path: bytes, scope: Scope) -> bool:
+    return any(is_within(path, top) or is_within(top, path) for top in scope)
 
 
 class ShardMap:
@@ -143,6 +151,27 @@ class ShardMap:
             if is_within(path, top):
                 groups.update(ranges)
         return sorted(groups)
+
+    def within(self, scope: Scope | None) -> ShardMap:
+        """This version with only the rows of a scope; None stands for all."""
+        if scope is None:
+            return self
+        placed = {top: owner for top, owner in self.placed.items() if _is_in_scope(top, scope)}
+        spread = {top: owners for top, owners in self.spread.items() if _is_in_scope(top, scope)}
+        return ShardMap(self.version, placed, spread, self.groups, self.last_group)
+
+    def completed(self, scope: Scope | None, known: ShardMap) -> ShardMap:
+        """This partial map, with the rows that ``known`` has outside its scope."""
+        if scope is None:
+            return self
+        placed, spread, groups = dict(self.placed), dict(self.spread), set(self.groups)
+        for top, owner in known.placed.items():
+            if top not in placed and owner in groups and not _is_in_scope(top, scope):
+                placed[top] = owner
+        for top, owners in known.spread.items():
+            if top not in spread and set(owners) <= groups and not _is_in_scope(top, scope):
+                spread[top] = owners
+        return ShardMap(self.version, placed, spread, self.groups, self.last_group)
 
     def placing(self, top: bytes, group: int) -> ShardMap:
         """The next map, in which ``group`` owns this subtree."""
@@ -268,6 +297,7 @@ class Layout(NamedTuple):
         directory: its group's, and where that has no entry, what its settings say.
         shards: its group's map.
         restored_zxid: unless 0, no znode of its group went through a restore above this zxid.
+        scope: unless None, the map has only these rows, and says nothing of other paths.
     """
 
     group: int
@@ -275,12 +305,15 @@ class Layout(NamedTuple):
     directory: Directory
     shards: ShardMap
     restored_zxid: int = 0
+    scope: Scope | None = None
 
 
 def encode_layout(layout: Layout) -> bytes:
     """Encode a layout."""
     head = INT.pack(layout.group) + encode_buffer(layout.namespace)
     body = encode_directory(layout.directory) + encode_map(layout.shards, for_layout=True)
+    if layout.scope is not None:
+        return head + body + LONG.pack(layout.restored_zxid) + encode_strings(layout.scope)
     return head + body + (LONG.pack(layout.restored_zxid) if layout.restored_zxid else b"")
 
 
@@ -293,4 +326,7 @@ def read_layout(reader: Reader) -> Layout:
     layout = Layout(reader.int32(), reader.string(), read_directory(reader), read_map(reader))
     if not 1 <= layout.group <= GROUP_NUMBER_MAX:
         raise RemoteProtocolError("a layout names no group")
-    return layout._replace(restored_zxid=reader.int64()) if reader.at + 8 <= reader.end else layout
+    if reader.at + 8 > reader.end:
+        return layout
+    layout = layout._replace(restored_zxid=reader.int64())
+    return layout._replace(scope=tuple(reader.strings())) if reader.at < reader.end else layout

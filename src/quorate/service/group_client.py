@@ -19,6 +19,7 @@ from quorate.protocol.connection import FrameKind
 from quorate.protocol.groups import TransactionId
 from quorate.protocol.integers import header_at
 from quorate.protocol.jute import INT
+from quorate.protocol.shards import Scope
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.service.client import LOGGED, Client, Due, RequestHandler
 from quorate.tree.tree import Tree
@@ -111,16 +112,18 @@ class GroupClient(Client):
 
     Attributes:
         has_layout: it has negotiated, and so is told of every new map.
+        scope: that of the last layout that it was told.
         is_older: it is quorate's, but of a release that knows no groups.
         awaited: what was prepared when the read at the head of ``pending`` began to wait.
     """
 
-    __slots__ = ("_waits", "awaited", "has_layout", "is_older")
+    __slots__ = ("_waits", "awaited", "has_layout", "is_older", "scope")
 
     def join(self, waits: LockWaits) -> None:
         """Set what a plain ``Client`` does not have."""
         self._waits = waits
         self.has_layout = self.is_older = False
+        self.scope: Scope | None = None
         self.awaited: list[TransactionId] = []
 
     @property

@@ -15,7 +15,14 @@ from typing import Final
 from quorate.protocol.directory import Directory, from_settings
 from quorate.protocol.extensions import OWN_SUPERVISOR
 from quorate.protocol.reconciling import VETO_MS, Doubt
-from quorate.protocol.shards import GROUPS_MAX, LAYOUT_EVENT, ROOT_GROUP, Layout, encode_layout
+from quorate.protocol.shards import (
+    GROUPS_MAX,
+    LAYOUT_EVENT,
+    ROOT_GROUP,
+    Layout,
+    Scope,
+    encode_layout,
+)
 from quorate.protocol.zookeeper import encode_event
 from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_RECONCILING
 from quorate.service.batch import Found
@@ -28,6 +35,7 @@ from quorate.service.settings import ServiceSettings
 from quorate.tree.cuts import cut
 from quorate.tree.group import reconciling
 from quorate.tree.group.backup import awaits_others
+from quorate.tree.group.teams import scope_of
 from quorate.tree.sessions import Owner
 from quorate.tree.tree import Tree
 
@@ -217,27 +225,49 @@ class GroupMember:
 
     def layout_for(self, client: Client, routes: bool) -> Layout | None:
         """For the reply to ``negotiate``; from then on the client is told of every change."""
+        scope = self._scope_of(client)
         if isinstance(client, GroupClient):
-            client.has_layout, client.is_older = routes, not routes
+            client.has_layout, client.is_older, client.scope = routes, not routes, scope
             self._connections.has_older_clients |= not routes
-        return self._layout() if routes else None
+        return self._layout(scope) if routes else None
 
-    def _layout(self) -> Layout | None:
+    def _scope_of(self, client: Client) -> Scope | None:
+        return () if client.session is None else scope_of(self._tree.state.gate, client.session)
+
+    def _layout(self, scope: Scope | None) -> Layout | None:
         group = self._tree.state.group
         if group is None or self.why_misplaced():
             return None
-        restored_zxid = group.trust.restored_below(self._tree.state.floor)
-        return Layout(group.number, group.namespace, self.directory(), group.shards, restored_zxid)
+        shards, zxid = (
+            group.shards.within(scope),
+            group.trust.restored_below(self._tree.state.floor),
+        )
+        return Layout(group.number, group.namespace, self.directory(), shards, zxid, scope)
 
-    def tell_layout(self, sender: Client | None, replies_at: int) -> None:
-        """A run changed the layout; its replies are at ``replies_at`` of the sender's output."""
-        layout = self._layout()
-        if layout is None:
-            return
-        event = encode_event(LAYOUT_EVENT, encode_layout(layout))
+    def tell_layout(self, sender: Client | None, replies_at: int, *, is_new: bool = True) -> None:
+        """A run changed the layout, or else the policy; its replies are at ``replies_at``."""
+        events: dict[Scope | None, bytes] = {}
         for client in self._connections.clients.values():
-            if isinstance(client, GroupClient) and client.has_layout:
+            if event := self._event_for(client, events, is_new=is_new):
                 if client is sender:
                     client.out.insert(replies_at, event)
                 else:
                     client.notify(event)
+
+    def tell_scope(self, client: Client) -> None:
+        """A client has logged in, and may know more of the map."""
+        if event := self._event_for(client, {}, is_new=False):
+            client.notify(event)
+
+    def _event_for(
+        self, client: Client, known: dict[Scope | None, bytes], *, is_new: bool
+    ) -> bytes:
+        if not (isinstance(client, GroupClient) and client.has_layout):
+            return b""
+        scope = self._scope_of(client)
+        if scope == client.scope and not is_new:
+            return b""
+        client.scope = scope
+        if scope not in known and (layout := self._layout(scope)) is not None:
+            known[scope] = encode_event(LAYOUT_EVENT, encode_layout(layout))
+        return known.get(scope, b"")

@@ -117,6 +117,7 @@ class ParkingStateMachine:
             self._schedule.is_due = True
             return
         shards, directory = (None, None) if group is None else (group.shards, group.directory)
+        policy_version = self._state.gate.policy.version
         request = client.begin_apply(self._handler) if client is not None else None
         out: list[bytes] | None = None
         before = 0
@@ -133,6 +134,8 @@ class ParkingStateMachine:
                 self._data_cap.checks_all = True
         if group is not None and (group.shards is not shards or group.directory is not directory):
             self._member.tell_layout(client, before)
+        elif self._state.gate.policy.version != policy_version:
+            self._member.tell_layout(client, before, is_new=False)
         if client is None or request is None:
             return
         assert len(request[2]) == len(frames)

@@ -159,6 +159,7 @@ class RareRequests:
         """Answer an ``auth`` whose identities the session has now."""
         confirmation = self._authenticator.confirm(client.credentials, frame)
         xid = REQUEST_HEADER.unpack_from(frame)[1]
+        self._group.tell_scope(client)
         client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.OK, confirmation))
         tell_withheld_events(client, self._tree, self._watches)
 

@@ -173,10 +173,10 @@ class Tree:
 
     def must_wait(self, session: Session, frame: bytes) -> bool:
         """Whether a read has to wait for a prepared transaction; ``read`` does not ask."""
-        group = self._state.group
+        gate, group = self._state.gate, self._state.group
         if group is not None and view_reads.is_in_view(frame):
-            return view_reads.must_wait(group, frame)
-        return group is not None and group_reads.must_wait(group, session, frame)
+            return view_reads.must_wait(gate, group, session, frame)
+        return group is not None and group_reads.must_wait(gate, group, session, frame)
 
     def _is_foreign(self, path: bytes) -> bool:
         """A watch on such a path is told of a change, so that its client reads, and is refused."""

@@ -17,9 +17,11 @@ from quorate.protocol.shards import OWN_GROUP, RANGES, ShardMap, encode_map, is_
 from quorate.protocol.zookeeper import ErrorCode, OpCode, encode_reply
 from quorate.tree import object_calls, reads
 from quorate.tree.acl import READ, Acl
+from quorate.tree.gate import Gate
 from quorate.tree.group.group import Group, moved
-from quorate.tree.group.reads import asked_in
+from quorate.tree.group.reads import granted_in
 from quorate.tree.group.strays import count_listed
+from quorate.tree.group.teams import scope_of
 from quorate.tree.page import PagedChildren
 from quorate.tree.paths import ROOT, SYSTEM
 from quorate.tree.refused import Refused
@@ -45,11 +47,11 @@ def is_in_view(frame: bytes) -> bool:
     return frame[8:12] == _OPCODE
 
 
-def must_wait(group: Group, frame: bytes) -> bool:
+def must_wait(gate: Gate, group: Group, session: Session, frame: bytes) -> bool:
     """Safe time: whether a transaction that was prepared before the cut may change the answer."""
     if len(frame) < _BODY_AT:
         return False
-    number, asked = Reader(frame, _NUMBER_AT).int64(), _asked_in(frame)
+    number, asked = Reader(frame, _NUMBER_AT).int64(), _asked_in(gate, session, frame)
     paths = {path: None for _, path in asked}
     tops = [path for opcode, path in asked if opcode in _OF_SUBTREE][:1]
     for prepared in group.ledger.prepared.values():
@@ -63,8 +65,8 @@ def must_wait(group: Group, frame: bytes) -> bool:
     return False
 
 
-def _asked_in(frame: bytes) -> list[tuple[int, bytes]]:
-    return asked_in(frame[_INNER_AT:], header_at(frame, _INNER_AT)[2])
+def _asked_in(gate: Gate, session: Session, frame: bytes) -> list[tuple[int, bytes]]:
+    return granted_in(gate, session, frame[_INNER_AT:], header_at(frame, _INNER_AT)[2])
 
 
 def read(state: State, watches: Watches, session: Session, frame: bytes) -> bytes:
@@ -72,15 +74,16 @@ def read(state: State, watches: Watches, session: Session, frame: bytes) -> byte
     xid, reader = header_at(frame, 0)[1], Reader(frame, _NUMBER_AT)
     try:
         number, opcode = reader.int64(), reader.int32()
-        views = state.views.since(number)
-        if number > state.mark or (state.group is not None and must_wait(state.group, frame)):
+        gate, group, views = state.gate, state.group, state.views.since(number)
+        gate.require_some_grant(session)  # a read keeps its view open
+        if number > state.mark or (group is not None and must_wait(gate, group, session, frame)):
             raise Refused(ErrorCode.VIEW_PENDING)
         if not views or views[0].number != number:
             is_missing = number <= state.views.loaded_mark
             raise Refused(ErrorCode.VIEW_MISSING if is_missing else ErrorCode.VIEW_EXPIRED)
         views[0].is_used = True
         request = _Request(state, watches, session, xid, views)
-        request.require_whole(_asked_in(frame))
+        request.require_whole(_asked_in(gate, session, frame))
         return request.answer(opcode, reader)
     except RemoteProtocolError:
         return encode_reply(xid, state.zxid, ErrorCode.MARSHALLING_ERROR)
@@ -214,7 +217,9 @@ class _Request(reads.Request):
         group, shards = self.state.group, self._shards
         if group is not None and shards is not None:
             if opcode == OpCode.MAP:
-                return self.reply(encode_map(shards))
+                return self.reply(
+                    encode_map(shards.within(scope_of(self.state.gate, self.session)))
+                )
             if opcode == OpCode.LIST:
                 return self.reply(self._list(group, shards, reader.string(), reader.string()))
             if opcode == OpCode.COUNT:
@@ -229,6 +234,7 @@ class _Request(reads.Request):
         return object_calls.ask(self.state, self.session, reader.data, reader.at, then)
 
     def _count_owned(self, shards: ShardMap, path: bytes) -> int:
+        self.state.gate.require(self.session, path, READ)
         if self._number not in shards.groups_within(path) and not self._owns(path):
             return 0
         if not self._owns(path) and path not in shards.spread:  # its ACL is in another group

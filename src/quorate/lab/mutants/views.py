@@ -21,7 +21,7 @@ def no_wait_after_cut(*_: Any) -> None:
 
 
 @GROUP.mutant(view_reads, "must_wait", "Spanner §4.1.3: safe time")
-def no_safe_time(_group: Any, _frame: bytes) -> bool:
+def no_safe_time(*_given: Any) -> bool:
     """A read in a view waits for a transaction that locked its path before the cut."""
     return False
 

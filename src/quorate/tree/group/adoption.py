@@ -27,6 +27,7 @@ from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strin
 from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
+from quorate.tree.acl import READ
 from quorate.tree.group.group import Group
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
@@ -187,4 +188,5 @@ def _presence(state: State, group: Group, session: Session, path: bytes) -> int:
         return Presence.UNSURE
     if path in session.ephemerals:
         return Presence.OWN
-    return Presence.UNSURE if path in state.znodes else Presence.GONE
+    is_gone = state.gate.permits(session, path, READ) and path not in state.znodes
+    return Presence.GONE if is_gone else Presence.UNSURE

@@ -18,6 +18,7 @@ from typing import Final, TypeAlias
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.protocol.cut_turns import TURN
+from quorate.protocol.cuts import GAP_MS_MIN
 from quorate.protocol.directory import read_directory
 from quorate.protocol.groups import (
     TransactionId,
@@ -30,6 +31,7 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
 from quorate.tree import cuts
+from quorate.tree.acl import READ
 from quorate.tree.group import (
     adoption,
     amendments,
@@ -38,6 +40,7 @@ from quorate.tree.group import (
     reconciling,
     roster,
     strays,
+    teams,
     transfer_out,
 )
 from quorate.tree.group.backup import NO_SESSION
@@ -70,12 +73,14 @@ _Step: TypeAlias = Callable[[State, Group, Transaction, Reader], tuple[bool, byt
 
 
 def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    state.gate.require_some_grant(txn.session)
     txn_id, session, ledger = read_id(reader), txn.session, group.ledger
     parts_at = reader.at
     parts = read_multi(reader, ALL_PARTS)
     if txn_id.home == group.number or txn_id.home < 1:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    if txn_id in ledger.prepared or ledger.is_full:
+    has_room = not ledger.is_full and teams.may_prepare(state.gate, group, session)
+    if txn_id in ledger.prepared or not has_room:
         raise Refused(ErrorCode.CONFLICT)
     caution.admit_step(group, parts)
     encoded = reader.data[parts_at : reader.at]
@@ -160,6 +165,8 @@ def _admit_parts(
             hand_over.admit(state, group, session, part, home)
             return part
         path = part.path
+        if not state.gate.permits(session, path, READ):
+            continue  # applying it says NO_AUTH, whatever is there
         if isinstance(part, Create):
             is_refused = part.flags in _EPHEMERAL_MODES
         else:  # not even a check: a copy of an object may differ, and a ledger must not
@@ -170,6 +177,7 @@ def _admit_parts(
 
 
 def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    state.gate.require_some_grant(txn.session)
     txn_id, others, forgotten = read_id(reader), reader.string(), read_longs(reader)
     parts, session, ledger = read_multi(reader, ALL_PARTS), txn.session, group.ledger
     mark = read_mark(reader)
@@ -325,15 +333,21 @@ def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> t
     return False, b""
 
 
-def _turn(state: State, group: Group, _txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+def _turn(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    state.gate.require_some_grant(txn.session)
+    team = teams.team_of(state.gate, txn.session)
     floor, max_age_ms = reader.int64(), reader.int32()
     long_wait_ms = reader.int32() if reader.at < reader.end else 0
-    turn = group.cut_turns.ask(state.mark, floor, max_age_ms, state.time_ms, long_wait_ms)
+    turn = group.cut_turns.ask(state.mark, floor, max_age_ms, state.time_ms, long_wait_ms, team)
     return False, TURN.pack(*turn)
 
 
-def _end_turn(state: State, group: Group, _txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
-    group.cut_turns.end(state.mark, reader.int64(), reader.int32(), reader.int32(), state.time_ms)
+def _end_turn(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
+    state.gate.require_some_grant(txn.session)
+    counted, wait_ms, rest_ms = reader.int64(), reader.int32(), reader.int32()
+    if team := teams.team_of(state.gate, txn.session):  # only a cut earns a rest
+        rest_ms = min(rest_ms, 2 * max(state.cut_due_ms - state.time_ms, GAP_MS_MIN))
+    group.cut_turns.end(state.mark, counted, wait_ms, rest_ms, state.time_ms, team)
     return False, b""
 
 

@@ -3,7 +3,9 @@
 This is soft state. A node that has loaded a snapshot file grants a turn too many, which costs a
 cut, and shares nothing until it has seen a whole turn.
 
-Invariant: the age of a shared cut is counted from a moment before the root accepted it.
+Invariants:
+    * the age of a shared cut is counted from a moment before the root accepted it
+    * only its own team (``teams.py``) relies on a team member's word that a cut has counted
 """
 
 from __future__ import annotations
@@ -36,9 +38,16 @@ class CutTurns:
         self._is_taken = False
         self._granted = (-1, 0, 0)  # the mark, the epoch and the time at the last grant
         self._counted_at = (-1, 0)  # the last two of these for the counted cut
+        self._counted_by: dict[bytes, int] | None = None
 
     def ask(
-        self, mark: int, floor: int, max_age_ms: int, now_ms: int, long_wait_ms: int = 0
+        self,
+        mark: int,
+        floor: int,
+        max_age_ms: int,
+        now_ms: int,
+        long_wait_ms: int = 0,
+        team: dict[bytes, int] | None = None,
     ) -> Turn:
         """Share a cut, or else grant a turn, or else say when to ask again."""
         epoch, since_ms = self._counted_at
@@ -46,7 +55,8 @@ class CutTurns:
         if epoch != self.epoch or now_ms < since_ms or age_ms >= AGE_UNKNOWN_MS:
             age_ms = AGE_UNKNOWN_MS
         is_young = age_ms <= max_age_ms and age_ms != AGE_UNKNOWN_MS
-        if self._counted and (is_young or NO_FLOOR < floor < self._counted):
+        is_trusted = not self._counted_by or self._counted_by == team
+        if self._counted and is_trusted and (is_young or NO_FLOOR < floor < self._counted):
             return Turn(mark, self._counted, age_ms, 0, self._wait_ms)
         pause_ms = self._free_ms - now_ms
         if pause_ms <= 0:
@@ -57,11 +67,19 @@ class CutTurns:
             pause_ms = min(pause_ms, max(self._wait_ms, _POLL_MS_MIN))
         return Turn(mark, 0, 0, max(pause_ms, 0), self._wait_ms)
 
-    def end(self, mark: int, counted: int, wait_ms: int, rest_ms: int, now_ms: int) -> None:
+    def end(
+        self,
+        mark: int,
+        counted: int,
+        wait_ms: int,
+        rest_ms: int,
+        now_ms: int,
+        team: dict[bytes, int] | None = None,
+    ) -> None:
         """End a turn, whose cut has this number if it has counted."""
         self._free_ms, self._is_taken = now_ms + min(rest_ms, REST_MS_MAX), False
         self._wait_ms = min(max(wait_ms, 0), SHORT_WAIT_MS)  # all groups accept that
         granted_mark, epoch, since_ms = self._granted
         if self._counted < counted <= mark:
-            self._counted = counted
+            self._counted, self._counted_by = counted, team
             self._counted_at = (epoch if 0 <= granted_mark < counted else -1, since_ms)

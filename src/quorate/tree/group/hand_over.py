@@ -44,8 +44,8 @@ from quorate.protocol.shards import (
 )
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS, LEVEL_WITH_BUSY_MOVES
-from quorate.tree.acl import ADMIN, OPEN_ACL, read_acl
-from quorate.tree.group import amendments, strays
+from quorate.tree.acl import ADMIN, OPEN_ACL, READ, read_acl
+from quorate.tree.group import amendments, strays, teams
 from quorate.tree.group.group import Group, across_shards, is_supervisor, moved, require_supervisor
 from quorate.tree.group.moves import Shard, overlap
 from quorate.tree.multi import ALL_PARTS, Delete, HandOver, SetAcl, read_multi
@@ -71,6 +71,7 @@ _NOT_TOLD: Final = "the reason is shown only with the ADMIN permission on the pa
 def reshard(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     """Record a request for this group's supervisor. One for this group itself cancels another."""
     (path, request), session, moves = read_reshard(reader), txn.session, group.moves
+    state.gate.require(session, path, ADMIN)
     if STOP <= request.group < SPREAD and state.level >= LEVEL_WITH_AMENDMENTS:
         return True, _amend(state, group, session, path, request)
     _require_valid(group, path, request.group, request.ranges)
@@ -153,6 +154,8 @@ def _record(state: State, group: Group, session: Session, path: bytes, request: 
         _drop(group, path)
     elif reason := why_not(state, group, move, RECIPE_OWNER):
         raise Refused(ErrorCode.QUOTA_EXCEEDED) if reason == TOO_MANY else across_shards(session)
+    elif not teams.may_shard(state.gate, group, session, path):
+        raise Refused(ErrorCode.QUOTA_EXCEEDED)
     elif len(moves.requests) >= RESHARDS_MAX:
         raise Refused(ErrorCode.CONFLICT)
     else:
@@ -230,14 +233,17 @@ def encode_moves(state: State, group: Group, session: Session) -> bytes:
     """Answer ``moves``. A reason may name znodes, so it is for those who may move the path."""
     rows = []
     for path, progress in group.moves.progress.items():
+        if not state.gate.permits(session, path, READ):
+            continue
         top = state.znodes.shown(path) if group.owns(path) or path in group.shards.spread else None
         if top is None:
             reason = "it has been deleted, or has moved"
         else:
-            reason = progress.reason if _may_move(session, top) else _NOT_TOLD
+            may_move = state.gate.permits(session, path, ADMIN) and _may_move(session, top)
+            reason = progress.reason if may_move else _NOT_TOLD
         rows.append(encode_progress(progress._replace(reason=progress.reason and reason)))
     for path, request in group.moves.requests.items():
-        if request.group < SPREAD:
+        if request.group < SPREAD and state.gate.permits(session, path, READ):
             rows.append(encode_progress(Progress(path, request.group)))
     return INT.pack(len(rows)) + b"".join(rows)
 

@@ -93,7 +93,7 @@ class Ledger:
     def add(self, txn: TransactionId, prepared: Prepared) -> None:
         """Keep a transaction, and take its locks."""
         self.prepared[txn] = prepared
-        self.prepared_bytes += _size_of(prepared)
+        self.prepared_bytes += size_of(prepared)
         for path in prepared.exclusive:
             self.locks[path] = EXCLUSIVE
             if prepared.is_hand_over:
@@ -104,7 +104,7 @@ class Ledger:
     def release(self, txn: TransactionId) -> None:
         """Drop a prepared transaction and its locks."""
         prepared = self.prepared.pop(txn)
-        self.prepared_bytes -= _size_of(prepared)
+        self.prepared_bytes -= size_of(prepared)
         if prepared.is_hand_over:
             self.handing = b""
         for path in prepared.exclusive + prepared.shared:
@@ -178,6 +178,7 @@ class Ledger:
             self.aborted[session_id] = read_longs(reader)
 
 
-def _size_of(prepared: Prepared) -> int:
+def size_of(prepared: Prepared) -> int:
+    """What a transaction counts towards ``PREPARED_BYTES_MAX``."""
     paths = sum([len(path) for path in prepared.exclusive + prepared.shared])
     return len(prepared.parts) + paths + sum([len(name) for _, name in prepared.identities])

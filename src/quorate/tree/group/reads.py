@@ -5,21 +5,23 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.groups import STAT_CURSOR, Page, encode_page, encode_pending
+from quorate.protocol.groups import STAT_CURSOR, Page, Pending, encode_page, encode_pending
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
-from quorate.protocol.reconciling import encode_losses, encode_report
+from quorate.protocol.reconciling import encode_losses, encode_report, shard_of
 from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within, range_of
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.tree import reads
 from quorate.tree.acl import READ
+from quorate.tree.gate import Gate
 from quorate.tree.group import reconciling, roster, strays
 from quorate.tree.group.group import Group, moved, require_supervisor
 from quorate.tree.group.hand_over import encode_moves, existing
 from quorate.tree.group.transfer_out import export
 from quorate.tree.paths import ROOT, SYSTEM
 from quorate.tree.refused import Refused
+from quorate.tree.rights import LOOK_UP
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.watch_events import Watches
@@ -34,6 +36,7 @@ _OF_CHILDREN: Final = frozenset({OpCode.GET_CHILDREN, OpCode.GET_CHILDREN2})
 _OF_SUBTREE: Final = frozenset({OpCode.GET_ALL_CHILDREN_NUMBER, OpCode.COUNT})
 _OF_MOVES: Final = frozenset({OpCode.EXPORT, OpCode.STRAYS, OpCode.MOVES})
 _WITH_STAT: Final = frozenset({OpCode.GET_DATA, OpCode.EXISTS})
+_ABOVE_GRANTS: Final = frozenset({OpCode.EXISTS, OpCode.LIST, OpCode.GET_ACCESS})
 _OF_GROUPS: Final = _OF_MOVES | {OpCode.ROSTER, OpCode.LIST, OpCode.COUNT, OpCode.PENDING}
 _WITHOUT_ZNODE: Final = frozenset(
     {OpCode.GET_EPHEMERALS, OpCode.WHO_AM_I, OpCode.ROSTER, OpCode.PENDING}
@@ -59,14 +62,26 @@ def asked_in(frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
         return []
 
 
-def must_wait(group: Group, session: Session, frame: bytes) -> bool:
+def granted_in(gate: Gate, session: Session, frame: bytes, opcode: int) -> list[tuple[int, bytes]]:
+    """``asked_in``, less what the gate will refuse: a wait or MOVED would tell of those paths."""
+    asked = asked_in(frame, opcode)
+    if not gate.policy.is_enabled:
+        return asked
+    return [
+        (kind, path)
+        for kind, path in asked
+        if gate.permits(session, path, LOOK_UP if kind in _ABOVE_GRANTS else READ)
+    ]
+
+
+def must_wait(gate: Gate, group: Group, session: Session, frame: bytes) -> bool:
     """Whether a prepared transaction may change the answer to this read."""
     if not group.locks or len(frame) < _BODY_AT:
         return False
     opcode = header_at(frame, 0)[2]
     if opcode == OpCode.GET_EPHEMERALS:
         return any(group.is_changing(path) for path in session.ephemerals)
-    for _, path in asked_in(frame, opcode):
+    for _, path in granted_in(gate, session, frame, opcode):
         if group.is_changing(path):
             return True
         if opcode in _OF_SUBTREE:
@@ -89,7 +104,7 @@ def read(state: State, watches: Watches, session: Session, frame: bytes, watcher
         try:
             if opcode in _OF_GROUPS:
                 return encode_reply(xid, state.zxid, 0, _answer(state, group, session, frame))
-            for kind, path in asked_in(frame, opcode):
+            for kind, path in granted_in(state.gate, session, frame, opcode):
                 if not _is_whole(state, group, kind, path):
                     raise moved(session)
                 if group.is_moving and opcode in _WITH_STAT and path in group.shards.spread:
@@ -135,7 +150,7 @@ def _answer(state: State, group: Group, session: Session, frame: bytes) -> bytes
             return encode_moves(state, group, session)
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
-    return _pending(state, group, with_losses=reader.at < reader.end)
+    return _pending(state, group, session, with_losses=reader.at < reader.end)
 
 
 def _roster(state: State, group: Group, session: Session, reader: Reader) -> bytes:
@@ -146,18 +161,25 @@ def _roster(state: State, group: Group, session: Session, reader: Reader) -> byt
     return encode_report(reconciling.report(state, group, is_whole=is_whole), is_whole=is_whole)
 
 
-def _pending(state: State, group: Group, *, with_losses: bool) -> bytes:
-    reply = encode_pending(group.pending(state.time_ms))
+def _pending(state: State, group: Group, session: Session, *, with_losses: bool) -> bytes:
+    gate, pending, losses = state.gate, group.pending(state.time_ms), group.trust.losses
+    if not gate.permits(session, ROOT, READ):
+        asked = {
+            top: to for top, to in pending.reshards.items() if gate.permits(session, top, READ)
+        }
+        pending = Pending([], asked)
+        losses = [each for each in losses if gate.permits(session, shard_of(each), READ)]
+    reply = encode_pending(pending)
     if with_losses:  # any client may ask, so it gets no path that an ACL could hide
-        reply += encode_losses([each._replace(paths=[]) for each in group.trust.losses])
+        reply += encode_losses([each._replace(paths=[]) for each in losses])
     return reply
 
 
 def _list(state: State, group: Group, session: Session, path: bytes, cursor: bytes) -> bytes:
-    owners = group.shards.spread.get(path)
+    is_stat, owners = cursor == STAT_CURSOR, group.shards.spread.get(path)
+    state.gate.require(session, path, LOOK_UP if is_stat else READ)
     if owners is None and not group.owns(path):
         raise moved(session)
-    is_stat = cursor == STAT_CURSOR
     znode = existing(state, path)
     if not is_stat or (state.exists_needs_read and path != SYSTEM):
         require(znode.acl, READ, session)
@@ -176,6 +198,7 @@ def _list(state: State, group: Group, session: Session, path: bytes, cursor: byt
 
 def _count(state: State, group: Group, session: Session, path: bytes) -> int:
     """The descendants that this group owns. Of all ``/zookeeper``, the root group's counts."""
+    state.gate.require(session, path, READ)
     if path not in group.shells and not group.owns(path):
         return 0
     znode = existing(state, path)

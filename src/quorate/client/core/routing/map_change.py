@@ -41,6 +41,7 @@ _POLL_MS_MAX: Final = 200
 _NOT_DONE: Final = (
     "it was not done in time; all groups must be up (the leader of its group logs the cause)"
 )
+_SHARE: Final = ". Under an access policy, a team may take only as many as it leaves free"
 _UNFIT: Final = "it must be a persistent znode that is no object and is under no quota"
 
 
@@ -88,7 +89,7 @@ class MapChange:
             yield from self._pause()
             return None
         if isinstance(answer, QuotaExceeded):
-            raise QuotaExceeded(f"{self._where}: {TOO_MANY}", caller.path)
+            raise QuotaExceeded(f"{self._where}: {TOO_MANY}{_SHARE}", caller.path)
         if isinstance(answer, UsageError):
             reason = why_not_to(self.context.shards, asked.group) or _UNFIT
             raise UsageError(f"{self._where}: {reason}")

@@ -6,6 +6,7 @@ Invariants:
     * a session sends no request of a caller to a node of another group than its own
     * a read follows a sync that was sent after everything that the other sessions have heard, so
       it sees whatever happened before that, in any group
+    * a row that a node hides is not taken for a move, so no hold leaves its group because of that
 """
 
 from __future__ import annotations
@@ -235,7 +236,9 @@ class Sibling:
             return
         siblings.told[core] = layout
         # Not the newest ever: after a restore of all groups, versions go back and are used again.
-        newest = max(reversed(siblings.told.values()), key=lambda each: each.shards.version).shards
+        newest = siblings.shards
+        for each in sorted(siblings.told.values(), key=lambda each: each.shards.version):
+            newest = each.shards.completed(each.scope, newest)
         if not newest.equals(siblings.shards):
             siblings.shards = newest
         if former is None or former.directory != layout.directory:

@@ -25,6 +25,8 @@ class _ContextAtCut:
 
     def __init__(self, context: Context, cut: Cut) -> None:
         self._context, self.shards = context, cut.shards
+        if context.shards.version == cut.shards.version:  # it may have the rows of a later grant
+            self.shards = cut.shards.completed((), context.shards)
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._context, name)
