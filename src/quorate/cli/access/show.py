@@ -76,7 +76,7 @@ def _quotas(policy: Policy, usage: dict[int, dict[bytes, Allowance]]) -> list[di
 def show(found: dict[str, Any]) -> None:
     """Print a report as tables."""
     click.echo("the policy is enabled" if found["enabled"] else NOT_ENABLED)
-    tables = {
+    tables: dict[tuple[str, ...], list[tuple[str, ...]]] = {
         ("user", "passwords", "sessions"): [
             (it["name"], _passwords(it), f"{it['sessions']:,}") for it in found["users"]
         ],
