@@ -34,6 +34,7 @@ class Question(IntEnum):
     POLICY = 0  # -> policy; for superusers
     SESSIONS = 1  # long id -> some of the sessions after it, in order; for superusers
     USAGE = 2  # -> quotas, with what this group uses in place of the limits; for superusers
+    CACHE_LOCKS = 3  # ``cache_layout.py``; for those who may read the cached znode
 
 
 class Grant(NamedTuple):

@@ -18,10 +18,12 @@ from quorate.protocol.access import (
     encode_session_row,
     read_policy,
 )
+from quorate.protocol.cache_layout import encode_survey
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_ACCESS
+from quorate.tree import cache_locks
 from quorate.tree.acl import READ, Entry, is_valid_entry
 from quorate.tree.logins import uses_old_password, without_notes
 from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
@@ -94,6 +96,8 @@ def answer(state: State, session: Session, reader: Reader) -> bytes:
         _path, question = reader.string(), reader.int32()
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    if question == Question.CACHE_LOCKS:
+        return encode_survey(cache_locks.survey(state, session, reader))
     _require_operator(state, session)
     if question == Question.POLICY:
         return encode_policy(state.gate.policy)

@@ -9,13 +9,14 @@ the session's present identities.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from quorate.protocol.access import Policy, encode_policy, no_policy
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import Identities
 from quorate.tree.refused import Refused
-from quorate.tree.rights import Rights, rights_under
+from quorate.tree.rights import ALL, Rights, rights_under
 from quorate.tree.sessions import Session
 
 KNOWN_MAX: Final = 100_000
@@ -29,6 +30,8 @@ class Gate:
         policy: replicated state; ``State.set_policy`` replaces it.
         encoded: the same for snapshots and the digest; empty if there has never been one.
         public: the rights of a client without any identity.
+        tops: the paths that have a writing grant.
+        on_new_grants: called when the grants in force have changed.
     """
 
     def __init__(self) -> None:
@@ -37,12 +40,18 @@ class Gate:
         self.policy = no_policy()
         self.encoded = b""
         self.public = rights_under(self.policy, ())
+        self.tops: set[bytes] = set()
+        self.on_new_grants: Callable[[], None] | None = None
 
     def adopt(self, policy: Policy) -> None:
         """Follow this policy from now on."""
+        is_same = self.policy.is_enabled and policy.grants == self.policy.grants
         self.policy, self.encoded = policy, encode_policy(policy) if policy.version else b""
         self.public = rights_under(policy, ())
+        self.tops = {grant.path for grant in policy.grants if grant.permissions == ALL}
         self._forget()
+        if policy.is_enabled and not is_same and self.on_new_grants is not None:
+            self.on_new_grants()
 
     def _forget(self) -> None:
         for rights in self._known.values():

@@ -24,7 +24,7 @@ from quorate.protocol.zookeeper import (
     ErrorCode,
     OpCode,
 )
-from quorate.tree import access_requests, merging, object_calls
+from quorate.tree import access_requests, cache_locks, merging, object_calls
 from quorate.tree.acl import ADMIN, OPEN_ACL, READ
 from quorate.tree.logins import without_notes
 from quorate.tree.paths import ROOT
@@ -229,6 +229,8 @@ def _exists(request: Request, reader: Reader) -> bytes:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if request.state.is_gated:
         request.state.gate.require(request.session, path, LOOK_UP)
+        if path in request.session.ephemerals:  # upon which a superuser's cache lets go too
+            cache_locks.refuse_common_hold(path)
     znode = request.state.znodes.get(path)
     if isinstance(znode, Znode) and znode.acl is not OPEN_ACL and request.state.exists_needs_read:
         require(znode.acl, READ, request.session)

@@ -133,6 +133,7 @@ class Tree:
         self._state = State(exists_needs_read=exists_needs_read, host=host, packing=packing)
         self.host = self._state.host
         self.watches.gate = self._state.gate
+        self._state.gate.on_new_grants = self.watches.wake_caches
 
     # ---- reading -------------------------------------------------------------------------------
 

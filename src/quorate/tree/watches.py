@@ -25,6 +25,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, Final, Protocol, TypeAlias
 
+from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.extensions import is_own_session
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import EventType, WatchType, encode_event
@@ -297,6 +298,13 @@ class ClientWatches(Watches):
                     self.withhold(kind, path, watcher, event_type)
             elif acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
                 watcher.notify(frame)
+
+    def wake_caches(self) -> None:
+        """Make each cache look at its hold, since new grants may have given it another lock."""
+        for watcher in [each for each in self._held if each not in self.unswept]:
+            for path in sorted(filter(is_hold, watcher.session.ephemerals)):
+                self.remove(Kind.DATA, path, watcher)
+                watcher.notify(encode_event(EventType.DATA_CHANGED, path))
 
     def fire_moved(self, top: bytes, zxid: int, acl: Acl, owns: Callable[[bytes], bool]) -> None:
         """Show a change to those who would miss events from now on; their next read is refused.

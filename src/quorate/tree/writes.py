@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE, is_own_session
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
@@ -24,6 +25,7 @@ from quorate.replication.log_state import (
     LEVEL_WITH_EPHEMERALS_MAX,
     LEVEL_WITH_RECIPE_PATHS,
 )
+from quorate.tree import cache_locks
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.group.group import across_shards
 from quorate.tree.pages import HASH_BYTES
@@ -186,6 +188,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
     parent_path = path[:slash] or ROOT
     if state.is_gated and not path.startswith(session.rights.writable):
         _pass_gate(state, session, parent_path, path, flags)
+    if owner > 0 and state.is_gated:
+        cache_locks.refuse_common_hold(path)
     group = state.group
     if group is not None:
         group.admit_create(session, parent_path, path, flags & _SEQUENTIAL != 0)
@@ -313,7 +317,7 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent_path = path[:slash] or ROOT
     if state.is_gated and not path.startswith(txn.session.rights.writable):
-        state.gate.require(txn.session, parent_path, DELETE)
+        _pass_gate_to_delete(state, txn.session, parent_path, path)
     if state.group is not None:
         state.group.admit_delete(txn.session, parent_path, path, state.level)
     parent = state.znodes.get(parent_path)
@@ -331,6 +335,12 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
     if state.frozen:
         state.renew_freeze(parent_path, txn.zxid)
     remove(state, txn.watches, txn.zxid, path, znode)
+
+
+def _pass_gate_to_delete(state: State, session: Session, parent: bytes, path: bytes) -> None:
+    """A cache must be able to release its hold at a lock that a former policy had named."""
+    if not (path in session.ephemerals and is_hold(path)):
+        state.gate.require(session, parent, DELETE)
 
 
 def remove(state: State, watches: EventSink, zxid: int, path: bytes, znode: Stored) -> None:

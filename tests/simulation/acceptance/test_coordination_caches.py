@@ -6,7 +6,7 @@ import pytest
 
 from quorate.client.core import cache as rules
 from quorate.client.core import requests
-from quorate.client.core.cache import CacheCore, Writer
+from quorate.client.core.cache import CacheCore, Writer, lock_of
 from quorate.client.errors import NoAuth
 from quorate.client.values import AclEntry
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
@@ -39,7 +39,7 @@ class Program(SimulatedClient):
         return getattr(self.cache.answer, "data", self.cache.answer)
 
     def queue(self):
-        self.writer = Writer(AT[0], b"", self.enter)
+        self.writer = Writer(AT[0], lock_of(AT[0]), b"", self.enter)
         self.act(self.core.enter, self.writer)
 
     def set(self, data):

@@ -4,9 +4,15 @@ A cache keeps its copy under a shared hold. A writer queues for the same lock ex
 the znode of each such hold to recall it, and writes under its own. So a cache watches only its own
 znode, and caches that come and go do not wake each other.
 
-The locks are below one path outside every chroot. Beside or below the cached znode they would need
-a parent and the right to create there, and would show in listings. In groups, the lock and the
-znode may have different owners, so each has a participant of its own.
+Without an access policy, the locks are below one path outside every chroot. With one, the nodes
+refuse that *common* lock and name another (``protocol/cache_layout.py``). In groups, the lock and
+the znode may have different owners, so each has a participant of its own.
+
+While grants change, contenders for one znode may be at different locks. They exclude each other as
+in Dekker's algorithm: each first creates its znode, and then waits until it sees no contender of
+the opposite kind at any other possible lock. Those at the common lock do not look, so the others
+also wait until its group has closed it. Safety thus needs no agreement on the policy. For progress,
+the nodes wake all contenders when grants change, and those at a wrong lock leave it.
 
 Invariants:
     * a copy is kept only if its hold was granted before the sync that precedes its read
@@ -19,10 +25,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from hashlib import sha256
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from quorate.client.core import requests
+from quorate.client.core import access, requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.participant import (
     PARENT,
@@ -34,64 +39,158 @@ from quorate.client.core.participant import (
     ask,
     value_of,
 )
-from quorate.client.errors import BadVersion, NodeExists, NoNode, Withheld
+from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode, Refused, Withheld
 from quorate.client.values import OPEN_ACL, PARENT_ACL, AclEntry, EventKind, Stat, Znode, inherited
 from quorate.errors import QuorateError
+from quorate.protocol.access import Question
+from quorate.protocol.cache_layout import FOLDER, Survey, common_lock, read_survey
+from quorate.protocol.jute import encode_buffer
 from quorate.protocol.recipe_layout import SHARED, Place, queue
 from quorate.protocol.zookeeper import Permission
 
 Enter: TypeAlias = Callable[[Participant], None]
 """Starts a participant in the session that serves its path."""
 
-LOCKS: Final = "/__caches__"
+_Work: TypeAlias = Callable[[Participant], Steps[Any]]
+
+LOCKS: Final = FOLDER.decode()
 
 GRANT_WAIT_MS: Final = 500
 """How long a read waits for an unblocked shared hold; a read-only service never grants one."""
+
+_SURVEY_PAUSE_MS_MAX: Final = 1_000
 
 _RECALLABLE: Final = (AclEntry(Permission.READ | Permission.WRITE, "world", "anyone"),)
 
 
 def lock_of(wire_path: bytes) -> str:
-    """The path of a cached znode's lock; a hash, because an ACL may hide the znode's name."""
-    return f"{LOCKS}/{sha256(wire_path).hexdigest()[:32]}"
+    """The path of a cached znode's lock, unless a node names another."""
+    return common_lock(wire_path).decode()
 
 
-class _AclLookup(Participant):
-    """Reads the ACL of ``LOCKS`` for a contender, whose own group may not own that path."""
+class _Errand(Participant):
+    """Does some work at a path for a contender, whose own group may not own that path."""
 
-    def __init__(self, contender: Participant) -> None:
-        super().__init__(LOCKS, "")
+    def __init__(self, path: str, work: _Work, contender: Participant) -> None:
+        super().__init__(path, "")
         self.answer: Any = None
-        self._contender = contender
+        self._work, self._contender = work, contender
 
     def run(self) -> Steps[None]:
         return self._take_part()
 
     def _take_part(self) -> Steps[None]:
-        (self.answer,) = yield [requests.get_acl(*self._at())]
+        try:
+            self.answer = yield from self._work(self)
+        except QuorateError as error:
+            self.answer = error
         _wake(self._contender)
 
 
-class _Contender(ContenderCore):
-    """A contender for the lock of a cached znode. The lock has the ACL of ``LOCKS``."""
+def _read_acl(errand: Participant) -> Steps[Any]:
+    return ask(requests.get_acl(errand.wire_parent, errand.parent))
 
-    def __init__(self, wire_path: bytes, note: bytes, enter: Enter, *, shared: bool) -> None:
-        super().__init__(lock_of(wire_path), note=note, acl=_RECALLABLE, shared=shared)
-        self._enter = enter
+
+class _Contender(ContenderCore):
+    """A contender for the lock of a cached znode. The lock has the ACL of its parent.
+
+    Attributes:
+        next_lock: the lock for the next contender; if that is another, this one has left.
+    """
+
+    def __init__(
+        self, wire_path: bytes, lock: str, note: bytes, enter: Enter, *, shared: bool
+    ) -> None:
+        super().__init__(lock, note=note, acl=_RECALLABLE, shared=shared)
+        self.next_lock = lock
+        self._cached, self._enter = wire_path, enter
+        self._is_common = lock == lock_of(wire_path)
+        self._has_second_try = not (shared or self._is_common)
+
+    @property
+    def is_redirected(self) -> bool:
+        """Whether it has left because a node named another lock."""
+        return self.next_lock != self.parent
+
+    def _run_at(self, path: str, work: _Work) -> Steps[Any]:
+        """Return the value or error of an errand; None if this contender leaves first."""
+        self._enter(errand := _Errand(path, work, self))
+        while errand.answer is None and not self.wants_out:
+            yield None
+        return errand.answer
 
     def _create_parents(self) -> Steps[None]:
-        self._enter(lookup := _AclLookup(self))
-        while lookup.answer is None:
-            if self.wants_out:
-                return
-            yield None
-        if isinstance(lookup.answer, NoNode):  # ``_create`` then calls this method again
-            part = requests.create_part(lookup.wire_parent, b"", OPEN_ACL)
+        """Create the lock or else its parent, but nothing above, which is the application's."""
+        folder = self.parent.rpartition("/")[0]
+        answer = yield from self._run_at(folder, _read_acl)
+        if isinstance(answer, NoNode):  # ``_create`` then calls this method again
+            if folder == LOCKS:
+                part = requests.create_part(FOLDER, b"", OPEN_ACL)
+            else:
+                part = requests.recipe_path_part(folder.encode(), OPEN_ACL)
             with suppress(NodeExists):
-                yield from ask(requests.create(part, lookup.wire_parent, LOCKS))
-        else:
-            self._acl = inherited(PARENT_ACL, value_of(lookup.answer).entries, LOCKS)
-            yield from super()._create_parents()
+                yield from ask(requests.create(part, folder.encode(), folder))
+        elif answer is not None:
+            self._acl = inherited(PARENT_ACL, value_of(answer).entries, folder)
+            with suppress(NodeExists, NoNode):
+                value_of((yield from self._create_own_path()))
+
+    def _on_error(self, error: QuorateError) -> Steps[None]:
+        may_be_misplaced = isinstance(error, NoAuth if self._is_common else Refused)
+        if may_be_misplaced and self.core.is_own and not self.was_granted:
+            try:
+                if not (yield from self._survey_or_leave()):
+                    return
+                if self._has_second_try:  # the grants may have changed back since the refusal
+                    self._has_second_try = False
+                    return
+            except QuorateError as later:
+                error = later if self._may_retry(later) else error
+        yield from super()._on_error(error)
+
+    def _survey(self, asker: Participant) -> Steps[Survey]:
+        """Ask the group of ``asker``; the answer is no older than this contender's znode."""
+        more = encode_buffer(self._cached) + encode_buffer(self.wire_parent)
+        while True:
+            core = asker.core
+            if core.layout is not None:  # a single cluster orders it after the create
+                yield from ask(requests.sync(b"/zookeeper", self.parent))
+            question = access.inquiry(Question.CACHE_LOCKS, read_survey, asker.wire_parent, more)
+            survey = yield from ask(question)
+            if asker.core is core:
+                return survey
+
+    def _survey_or_leave(self) -> Steps[Survey | None]:
+        """Ask the lock's own group. If that names another lock, leave and return None."""
+        survey = yield from self._survey(self)
+        self.next_lock = survey.lock.decode()
+        if not self.is_redirected:
+            return survey
+        self.leave()
+        return None
+
+    def _confirm(self) -> Steps[bool]:
+        pause_ms = RETRY_MS // 10
+        while not self._is_common and self._is_present and (yield from self._may_have_rivals()):
+            yield self.core.now_ms + pause_ms
+            pause_ms = min(2 * pause_ms, _SURVEY_PAUSE_MS_MAX)
+        return (yield from super()._confirm())
+
+    def _may_have_rivals(self) -> Steps[bool]:
+        """Whether a contender of the opposite kind may be at another lock, in any group."""
+        survey = yield from self._survey_or_leave()
+        unseen = survey.unseen if survey else []
+        while isinstance(survey, Survey):
+            if survey.has_writers if self.shared else survey.has_readers:
+                self.was_blocked = True
+                break
+            unseen = [lock for lock in unseen if lock in survey.unseen]
+            if not unseen:
+                return False
+            survey = yield from self._run_at(unseen[0].decode(), self._survey)
+            if isinstance(survey, Survey) and unseen[0] in survey.unseen:  # it is moving
+                break
+        return True
 
 
 class Writer(_Contender):
@@ -101,8 +200,8 @@ class Writer(_Contender):
         blocker: the znode data that identifies a cache for which it waits, if any.
     """
 
-    def __init__(self, wire_path: bytes, note: bytes, enter: Enter) -> None:
-        super().__init__(wire_path, note, enter, shared=False)
+    def __init__(self, wire_path: bytes, lock: str, note: bytes, enter: Enter) -> None:
+        super().__init__(wire_path, lock, note, enter, shared=False)
         self.blocker = b""
         self._notes: dict[str, bytes] = {}
 
@@ -134,9 +233,16 @@ class Reader(_Contender):
     """A cache's shared lock, which it releases when a writer modifies the hold's znode."""
 
     def __init__(self, cache: CacheCore, note: bytes, enter: Enter, now_ms: int) -> None:
-        super().__init__(cache.wire_parent, note, enter, shared=True)
+        lock = cache.reader.next_lock if cache.reader else lock_of(cache.wire_parent)
+        super().__init__(cache.wire_parent, lock, note, enter, shared=True)
         self.entered_ms = now_ms
         self._cache = cache
+        self._doubts_lock = False  # its watch has fired since a node last named its lock
+
+    def start_successor(self) -> Reader:
+        """Start a contender at ``next_lock``, which continues this one's wait."""
+        self._enter(reader := Reader(self._cache, self._note, self._enter, self.entered_ms))
+        return reader
 
     def lose(self, reason: str) -> None:  # noqa: ARG002
         """Release the lock at once, since no work runs under a cache's hold."""
@@ -160,9 +266,17 @@ class Reader(_Contender):
 
     def _while_it_exists(self) -> Steps[None]:
         while self._is_present:
+            self._doubts_lock |= self._name not in self._watches
             (stat,) = yield from self._stats([self._name], watch=True)
             if stat is None or stat.version:
                 break
+            if (
+                self._doubts_lock
+                and not self._is_common
+                and not (yield from self._survey_or_leave())
+            ):
+                break
+            self._doubts_lock = False
             yield None
         self.leave()
 
@@ -205,7 +319,7 @@ class CacheCore(Participant):
 
     def _needs_reader(self, now_ms: int) -> bool:
         reader = self.reader
-        if reader is None or reader.error is None:
+        if reader is None or reader.error is None or reader.is_redirected:
             return reader is None or reader.wants_out
         return reader.stage is Stage.OUT and now_ms >= reader.entered_ms + REFUSED_RETRY_MS
 
@@ -245,7 +359,7 @@ class CacheCore(Participant):
         self.answer, self.answered = answer, ticket
         self.scheduler.report(self)
 
-    def _fetch(self) -> Steps[Znode | None]:
+    def _wait_for_reader(self) -> Steps[Reader]:
         reader = self.reader
         assert reader is not None
         due_ms = reader.entered_ms + GRANT_WAIT_MS
@@ -253,6 +367,14 @@ class CacheCore(Participant):
             reader.stage is Stage.WAITING and not reader.was_blocked and self.core.now_ms < due_ms
         ):
             yield due_ms
+        return reader
+
+    def _fetch(self) -> Steps[Znode | None]:
+        reader = yield from self._wait_for_reader()
+        if reader.is_redirected and not self.wants_out:
+            if reader is self.reader:
+                self.reader = reader.start_successor()
+            reader = yield from self._wait_for_reader()
         may_keep = self._may_keep(reader)
         until_ms = self.core.now_ms + self.core.session.timeout_ms
         while True:

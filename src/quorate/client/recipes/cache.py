@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from quorate.client.address import encode_path
 from quorate.client.caching import ADVICE, Caching
-from quorate.client.core.cache import Writer
-from quorate.client.core.participant import Participant
+from quorate.client.core.cache import Writer, lock_of
+from quorate.client.core.participant import RETRY_MS, Participant
 from quorate.client.core.requests import encode_acl
 from quorate.client.driver import CLOCK_CHECK_MS, abandoning
 from quorate.client.engine import Engine
@@ -29,6 +29,7 @@ from quorate.client.recipes.inheriting import resolved
 from quorate.client.statements import entering, watched_exit
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import AclEntry, Stat, Znode, inherits
+from quorate.errors import UsageError
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -63,6 +64,7 @@ class Cache:
         if not inherits(acl):
             encode_acl(acl)  # to refuse a bad one now
         self._client, self._engine, self._acl = client, engine, acl
+        self._lock = lock_of(self._wire_path)
         self._caching = Caching(path, root)
         weakref.finalize(self, self._caching.close).atexit = False  # exit handlers may read
 
@@ -128,6 +130,11 @@ class Cache:
                 raise
 
     async def _create(self, data: bytes, due_ms: int | None) -> Stat:
+        if self._lock.encode().startswith(self._wire_path + b"/"):
+            raise UsageError(
+                f"{shown_path(self.path)} was not written: it has a grant, so the lock of its "
+                "caches lies below it; create it without a cache first"
+            )
         unrooted = type(self._client)(self._engine)  # the znode may be the chroot itself
         parent = self._wire_path.decode().rpartition("/")[0] or "/"
         await unrooted.ensure(parent, acl=self._acl, timeout_ms=self._engine.left(due_ms))
@@ -141,10 +148,12 @@ class Cache:
         The transaction checks the hold, so even an abandoned write cannot apply after the release.
         """
         add(self._client.transaction())  # a bad argument raises before any cache is disturbed
-        races = Races(self._engine, due_ms)
+        races, redirections = Races(self._engine, due_ms), 0
         while True:
             self._caching.require_open()
-            writer = Writer(self._wire_path, self._engine.own_note(), self._engine.detach)
+            writer = Writer(
+                self._wire_path, self._lock, self._engine.own_note(), self._engine.detach
+            )
             try:
                 with _Leaving(self._engine, writer):
                     if await self._acquire(writer, due_ms):
@@ -155,6 +164,14 @@ class Cache:
             except HoldLostBefore:
                 if races.is_over():
                     raise
+            self._lock = writer.next_lock
+            if writer.is_redirected and (redirections := redirections + 1) > 1:
+                if races.is_over():
+                    raise TimedOutBefore(
+                        f"{shown_path(self.path)} was not written: the groups have different "
+                        "access policies; see `quorate access show`"
+                    )
+                await self._engine.sleep(RETRY_MS)
 
     async def _acquire(self, writer: Writer, due_ms: int | None) -> bool:
         """Wait for the exclusive lock; return False if the caller should try again.
@@ -167,6 +184,8 @@ class Cache:
                 writer, due_ms or self._engine.due(self._engine.core.settings.request_timeout_ms)
             )
         except NoAuth as error:
+            if writer.is_redirected:
+                return False
             raise NoAuth(f"{where}: {error}; {ADVICE}", error.path) from None
         except TimedOutBefore as error:
             if isinstance(error, TimedOutUnreachable) or not writer.was_blocked:

@@ -1,0 +1,69 @@
+"""Where the lock of a cached znode lies (docs/caches.md), and how a client asks for it.
+
+    /__caches__/HASH        the *common* lock, until an access policy is enabled
+    TOP/__caches__/_HASH    from then on; TOP is the znode or a path above it
+
+    question    string the cached znode | string the lock that the client uses
+    answer      string lock | boolean readers | boolean writers | strings locks of other groups
+
+The name is a hash, because an ACL may hide the znode's name.
+"""
+
+from __future__ import annotations
+
+import re
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+from quorate.protocol.jute import Reader, encode_buffer, encode_strings
+
+FOLDER: Final = b"/__caches__"
+
+_HOLD: Final = re.compile(rb"(?:^/__caches__/|/__caches__/_)[0-9a-f]{32}/[^/]+\Z")
+_COMMON_HOLD: Final = re.compile(rb"/__caches__/[0-9a-f]{32}/")
+
+
+class Survey(NamedTuple):
+    """What one group knows of the locks of a cached znode.
+
+    Attributes:
+        lock: the one to use, by this group's policy.
+        has_readers, has_writers: there may be such contenders at a lock other than the client's.
+        unseen: the possible locks that this group does not own.
+    """
+
+    lock: bytes
+    has_readers: bool
+    has_writers: bool
+    unseen: list[bytes]
+
+
+def common_lock(path: bytes) -> bytes:
+    """The lock of a cached znode while no access policy is enabled."""
+    return FOLDER + b"/" + sha256(path).hexdigest()[:32].encode()
+
+
+def lock_below(top: bytes, common: bytes) -> bytes:
+    """The lock below ``top`` that replaces this common lock."""
+    return top.rstrip(b"/") + FOLDER + b"/_" + common[-32:]
+
+
+def is_hold(path: bytes) -> bool:
+    """Whether this is the path of a contender for the lock of some cached znode."""
+    return FOLDER in path and _HOLD.search(path) is not None
+
+
+def is_common_hold(path: bytes) -> bool:
+    """Whether this is the path of a contender for a common lock."""
+    return _COMMON_HOLD.match(path) is not None
+
+
+def encode_survey(survey: Survey) -> bytes:
+    """The body of the answer."""
+    flags = bytes([survey.has_readers, survey.has_writers])
+    return encode_buffer(survey.lock) + flags + encode_strings(survey.unseen)
+
+
+def read_survey(reader: Reader) -> Survey:
+    """Decode the answer; raises ``RemoteProtocolError`` if it is malformed."""
+    return Survey(reader.string(), reader.boolean(), reader.boolean(), reader.strings())

@@ -1,0 +1,82 @@
+"""The nodes' side of caches under an access policy; ``client/core/cache.py`` has the argument.
+
+A znode's lock belongs below the nearest path at or above it that has a writing grant. Grants add
+up, so exactly those who may write the znode may lock there, and nobody else may lock further up.
+
+Invariant: once the policy is enabled, no contender joins a common lock, not even a superuser.
+"""
+
+from __future__ import annotations
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.cache_layout import Survey, common_lock, is_common_hold, lock_below
+from quorate.protocol.jute import Reader
+from quorate.protocol.recipe_layout import SHARED
+from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
+from quorate.protocol.zookeeper import ErrorCode
+from quorate.tree.acl import READ
+from quorate.tree.paths import ROOT, SYSTEM, is_valid_path
+from quorate.tree.refused import Refused
+from quorate.tree.sessions import Session
+from quorate.tree.state import State
+from quorate.tree.znode import Znode
+
+
+def refuse_common_hold(path: bytes) -> None:
+    """Keep a contender from a common lock; call it only while the policy is enabled."""
+    if is_common_hold(path):
+        raise Refused(ErrorCode.NO_AUTH)
+
+
+def survey(state: State, session: Session, reader: Reader) -> Survey:
+    """Name the lock of a cached znode, and look at all others that it may ever have had."""
+    try:
+        path, used = reader.string(), reader.string()
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    state.gate.require(session, path, READ)
+    if not is_valid_path(path):
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    named = common = common_lock(path)
+    locks = [common]
+    for top in _possible_tops(path):
+        locks.append(lock_below(top, common))
+        if state.is_gated and (top == ROOT or top in state.gate.tops):
+            named = locks[-1]
+    group = state.group
+    unseen: list[bytes] = []
+    names: list[bytes] = []
+    for lock in locks:
+        if group is not None and (not group.owns(lock) or group.is_handed_over(lock)):
+            unseen.append(lock)
+        elif lock != used:
+            names += _contenders(state, lock)
+    if may_miss_contenders(state, owns_common=common not in unseen):
+        return Survey(named, True, True, unseen)
+    readers = len([name for name in names if SHARED.encode() in name])
+    return Survey(named, readers > 0, readers < len(names), unseen)
+
+
+def may_miss_contenders(state: State, *, owns_common: bool) -> bool:
+    """Whether a restore may have lost holds that still last, or the common lock is still open."""
+    return state.withholds or (owns_common and not state.is_gated)
+
+
+def _possible_tops(path: bytes) -> list[bytes]:
+    """The paths at or above this one that a policy can grant, outermost first."""
+    if path == ROOT or is_within(path, SYSTEM):
+        return [ROOT]
+    names = path[: TOP_BYTES_MAX + 1].split(b"/")[: TOP_LEVELS_MAX + 1]
+    tops = [b"/".join(names[: depth + 1]) or ROOT for depth in range(len(names))]
+    return [top for top in tops if len(top) <= TOP_BYTES_MAX]
+
+
+def _contenders(state: State, lock: bytes) -> list[bytes]:
+    parent = state.znodes.loose.get(lock)
+    names: list[bytes] = []
+    if isinstance(parent, Znode) and parent.children:
+        for path in parent.children:
+            child = state.znodes.get(path)
+            if isinstance(child, Znode) and child.ephemeral_owner > 0:
+                names.append(path[len(lock) + 1 :])
+    return names
