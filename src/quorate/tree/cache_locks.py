@@ -9,13 +9,13 @@ Invariant: once the policy is enabled, no contender joins a common lock, not eve
 from __future__ import annotations
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.cache_layout import Survey, common_lock, is_common_hold, lock_below
+from quorate.protocol.cache_layout import FOLDER, Survey, common_lock, is_common_hold, lock_below
 from quorate.protocol.jute import Reader
 from quorate.protocol.recipe_layout import SHARED
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.acl import READ
-from quorate.tree.paths import ROOT, SYSTEM, is_valid_path
+from quorate.tree.acl import DELETE, READ
+from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
@@ -26,6 +26,18 @@ def refuse_common_hold(path: bytes) -> None:
     """Keep a contender from a common lock; call it only while the policy is enabled."""
     if is_common_hold(path):
         raise Refused(ErrorCode.NO_AUTH)
+
+
+def listed(state: State, session: Session, path: bytes, names: list[bytes]) -> list[bytes]:
+    """Leave the parent of the locks out of a listing, or a program might take it for its own data.
+
+    Those who may delete the listed znode see all its children, since they must delete them first.
+    """
+    if not state.is_gated or path not in state.gate.tops or FOLDER[1:] not in names:
+        return names
+    if state.gate.permits(session, parent_of(path), DELETE):
+        return names
+    return [name for name in names if name != FOLDER[1:]]
 
 
 def survey(state: State, session: Session, reader: Reader) -> Survey:

@@ -257,7 +257,10 @@ def _children_of(request: Request, reader: Reader) -> tuple[Znode, bytes]:
     znode = request.find(path, READ)
     if watch and request.watcher is not None:
         request.watches.add(request.watches.children, path, request.watcher)
-    return znode, encode_strings(child_names(path, znode))
+    names = child_names(path, znode)
+    if request.state.is_gated:
+        names = cache_locks.listed(request.state, request.session, path, names)
+    return znode, encode_strings(names)
 
 
 def child_names(path: bytes, znode: Znode) -> list[bytes]:
@@ -312,7 +315,8 @@ def _read_part(request: Request, opcode: int, path: bytes) -> tuple[bytes, ...]:
     head = MULTI_HEADER.pack(opcode, False, 0)
     if opcode == OpCode.GET_DATA:
         return head, encode_buffer(shown_data(znode)), encode_stat(znode)
-    return head, encode_strings(child_names(path, znode))
+    names = cache_locks.listed(request.state, request.session, path, child_names(path, znode))
+    return head, encode_strings(names)
 
 
 def _get_ephemerals(request: Request, reader: Reader) -> bytes:

@@ -15,7 +15,7 @@ from quorate.protocol.integers import header_at
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, RANGES, ShardMap, encode_map, is_within
 from quorate.protocol.zookeeper import ErrorCode, OpCode, encode_reply
-from quorate.tree import object_calls, reads
+from quorate.tree import cache_locks, object_calls, reads
 from quorate.tree.acl import READ, Acl
 from quorate.tree.gate import Gate
 from quorate.tree.group.group import Group, moved
@@ -275,6 +275,7 @@ class _Request(reads.Request):
             names = [name for name in names if name not in changed]
             if not rest:
                 names += [name for name, has_existed in changed.items() if has_existed]
+            names = cache_locks.listed(self.state, self.session, path, names)
         if owners is not None:
             names = self._listed(shards, path, names)
             if not rest:  # only the last page has the exact number, which may take a walk

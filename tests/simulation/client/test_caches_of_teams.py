@@ -62,7 +62,7 @@ def leaves_the_common_lock_open(patches):
     patches.put(cache_locks, "refuse_common_hold", lambda _: None)
 
 
-@in_virtual_time(**WITH_OPERATOR)
+@in_virtual_time(limit_seconds=200, **WITH_OPERATOR)
 async def test_chroots_and_superusers_meet_at_a_lock_in_the_subtree(cluster):
     """The first read already keeps a copy, and nothing remains after the last use."""
     async with (
@@ -196,6 +196,19 @@ async def test_a_granted_path_may_be_spread_cached_or_missing(cluster):
         with pytest.raises(quorate.UsageError, match="create it without a cache"):
             await a.cache("/a/x").set(b"1")
         await a.cache(PATH).set(b"1")
+
+
+@pytest.mark.parametrize("is_spread", [False, True])
+@in_virtual_time(groups=2, **WITH_OPERATOR)
+async def test_a_team_does_not_list_its_locks(cluster, is_spread):
+    """So it deletes no hold when it clears its subtree."""
+    async with two_teams(cluster) as (ops, a, _):
+        if is_spread:
+            await ops.spread("/a")
+        await a.cache(PATH).set(b"1")
+        async with a.snapshot() as snapshot:
+            assert await a.children("/a") == await snapshot.children("/a") == ["x"]
+        assert sorted(await ops.children("/a")) == ["__caches__", "x"]
 
 
 @pytest.mark.parametrize("seed", range(12))

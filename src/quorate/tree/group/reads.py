@@ -12,7 +12,7 @@ from quorate.protocol.reconciling import encode_losses, encode_report, shard_of
 from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within, range_of
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_RECONCILING
-from quorate.tree import reads
+from quorate.tree import cache_locks, reads
 from quorate.tree.acl import READ
 from quorate.tree.gate import Gate
 from quorate.tree.group import reconciling, roster, strays
@@ -186,6 +186,7 @@ def _list(state: State, group: Group, session: Session, path: bytes, cursor: byt
     names: list[bytes] = []
     if not is_stat:
         names, cursor = group.listings.next_page(state.znodes, session.owner, path, znode, cursor)
+        names = cache_locks.listed(state, session, path, names)
     if owners is not None and (group.is_moving or path in group.unlisted):
         names = [name for name in names if owners[range_of(name)] == group.number]
     ranges = bytes([n for n in range(RANGES) if owners is None or owners[n] == group.number])
