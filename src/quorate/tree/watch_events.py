@@ -64,6 +64,9 @@ class Watches(EventSink):
     def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:
         """Arm a one-shot watch of ``watcher`` (whatever ``Tree.read`` was given) on ``path``."""
 
+    def wake_caches(self) -> None:
+        """Tell the caches of this node's clients, if it has any, that the grants have changed."""
+
 
 class NullWatches(Watches):
     """Watch tables that are always empty."""
