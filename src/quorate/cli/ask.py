@@ -13,6 +13,7 @@ import socket
 import ssl
 from typing import Any
 
+from quorate.client.tls import why_refused
 from quorate.cluster.addresses import Address
 from quorate.node.security.identity import certificate_error
 
@@ -46,6 +47,10 @@ _STATE = {
 
 class NotSent(OSError):
     """The connection failed, so the request was not sent."""
+
+
+class TlsRefused(NotSent):
+    """One side does not accept the other's certificate, so the node has read no request."""
 
 
 def connect(
@@ -112,12 +117,24 @@ def why_silent(
     if context is not None and four_letter_word(address, "ruok", timeout_seconds) == "imok":
         return "it does not speak TLS: leave --tls-ca out"
     try:
-        connect(address, timeout_seconds, context).close()
+        with connect(address, timeout_seconds, context) as sock:
+            if context is not None and (refusal := _late_refusal(sock)):
+                return refusal
     except OSError as error:
         return _error_text(error)
     if context is None and _speaks_tls(address, timeout_seconds):
         return "it speaks TLS: give --tls-ca, and --tls-cert where clients must show a certificate"
     return "it accepts the connection but does not answer; is this a client port?"
+
+
+def _late_refusal(sock: socket.socket) -> str:
+    """Why the node refuses our certificate, which TLS 1.3 tells only at the first read."""
+    try:
+        sock.sendall(b"ruok")
+        sock.recv(1)
+    except OSError as error:
+        return why_refused(error)
+    return ""
 
 
 def _speaks_tls(address: Address, timeout_seconds: float) -> bool:
@@ -152,7 +169,7 @@ def dial(address: Address, timeout_seconds: float, context: ssl.SSLContext | Non
     try:
         return connect(address, min(timeout_seconds, _CONNECT_SECONDS_MAX), context)
     except OSError as error:
-        raise NotSent(_error_text(error)) from None
+        raise (TlsRefused if why_refused(error) else NotSent)(_error_text(error)) from None
 
 
 def request(
@@ -191,7 +208,7 @@ def request(
         message = "no HTTP response; perhaps it is not an admin address, or requires TLS (--tls-ca)"
         raise OSError(message) from None
     except OSError as error:
-        raise OSError(_error_text(error)) from None
+        raise (TlsRefused if why_refused(error) else OSError)(_error_text(error)) from None
     finally:
         connection.close()
 
@@ -207,5 +224,5 @@ def read_page(body: bytes) -> dict[str, Any]:
 
 def _error_text(error: OSError) -> str:
     if isinstance(error, ssl.SSLError):
-        return f"TLS: {error.reason or error}"
+        return why_refused(error) or f"TLS: {getattr(error, 'reason', None) or error}"
     return error.strerror or str(error)

@@ -25,6 +25,7 @@ from quorate.cli.summary import ClusterStatus
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Groups, connect
 from quorate.client.core.routing import messages
+from quorate.client.errors import AuthFailed
 from quorate.client.hosts import read_hosts
 from quorate.errors import DidNotHappen, QuorateError
 from quorate.printable import printable
@@ -68,6 +69,7 @@ class _Group:
     reshards: dict[bytes, int] = field(default_factory=dict)
     moves: list[Progress] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)
+    is_refused: bool = False
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -101,6 +103,7 @@ async def _ask(
             await _read(group, auth, tls.context() or read_hosts(given).tls())
         except (QuorateError, TimeoutError) as error:
             reason, hint = str(error) or "no answer", "" if auth else " (does it need --auth?)"
+            group.is_refused = isinstance(error, AuthFailed)
             group.notes.append(f"its shards and transactions are not known: {reason}{hint}")
     return group
 
@@ -307,7 +310,7 @@ def show(
     else:
         click.echo(regroup.SINGLE)
     if not (first.has_quorum or groups) or any(
-        each.has_diverged or not each.serves for each in groups
+        each.has_diverged or each.is_refused or not each.serves for each in groups
     ):
         raise SystemExit(1)
     if strict and any(group.status.is_at_risk for group in groups):

@@ -26,7 +26,7 @@ from quorate.client.core.routing.map_change import PATIENCE_MS
 from quorate.client.core.routing.procedure import Context, Procedure
 from quorate.client.core.routing.router import Router
 from quorate.client.engine import Engine
-from quorate.client.errors import AuthFailed
+from quorate.client.errors import AuthFailed, CertificateRefused
 from quorate.client.hosts import read_hosts
 from quorate.client.placement import groups_of
 from quorate.errors import DidNotHappen, Refused, UsageError
@@ -249,6 +249,8 @@ def _supervise(
                 raise DidNotHappen(SINGLE)
             result = await engine.call(ProcedureRequest("groups", work))
             return result, groups_of(engine.core, engine.router, "")
+        except CertificateRefused:
+            raise
         except AuthFailed as error:
             raise Refused(f"{error}: its nodes have another secret than {secret}") from None
         finally:

@@ -21,11 +21,12 @@ from quorate.actors.serving import Worker, worker
 from quorate.cli.actors.check import check
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.options import FILE, naming, read_duration_ms
+from quorate.cli.private_actors import private_acl
 from quorate.cli.tls_options import TlsFiles, tls_options
-from quorate.client import CREATOR_ACL, Client, State, connect
+from quorate.client import Client, State, connect
 from quorate.client.actor_host import logger
 from quorate.client.dialling import error_text
-from quorate.client.tls import load_certificate
+from quorate.client.tls import server_context
 from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import QuorateError, UsageError
 from quorate.node.event_loop import run_loop
@@ -93,7 +94,7 @@ def _read_address(_: click.Context, option: click.Parameter, text: str | None) -
 @click.option("--advertise", metavar="HOST[:PORT]", help="Where callers reach that, if it differs.")
 @click.option("--listen-cert", type=FILE, help="Speak TLS to callers, with this certificate.")
 @click.option("--listen-key", type=FILE, help="The key of --listen-cert.")
-@click.option("--private", is_flag=True, help="Create /actors for the user of --auth alone.")
+@click.option("--private", is_flag=True, help="Create /actors for the user who logs in alone.")
 @_time("--idle", "5m", "Drop an actor from memory after this long without work.")
 @_time("--drain", "20s", "How long a handover waits for running commands.")
 @_time("--call-timeout", "60s", "Cancel a method after this long.")
@@ -139,15 +140,14 @@ def command(
         raise SystemExit(check(client, import_classes(",".join(classes)), as_json=as_json))
     exit_on_stop()  # not for a check, which must not exit with 0 when it is interrupted
     unblock_streams()  # before the import, in which a module may give them to its log handlers
-    settings |= {
-        "tls": _server_tls(listen_cert, listen_key),
-        "acl": CREATOR_ACL if private else None,
-    }
+    settings["tls"] = _server_tls(listen_cert, listen_key)
     serving = worker(client, list(import_classes(",".join(classes))), **settings)
     # After the import, so that a module's own configuration wins; that may disable older loggers.
     logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     logger.disabled = False
-    raise SystemExit(run_loop(lambda: _run(_serve(client, serving, metrics_listen))))
+    raise SystemExit(
+        run_loop(lambda: _run(_serve(client, serving, metrics_listen, private=private)))
+    )
 
 
 def _server_tls(cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
@@ -155,9 +155,7 @@ def _server_tls(cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
         raise UsageError("--listen-cert and --listen-key belong together: give both or none")
     if cert is None or key is None:
         return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    load_certificate(context, cert, key, "--listen-cert", "--listen-key")
-    return context
+    return server_context(cert, key, "--listen-cert", "--listen-key")
 
 
 async def _run(serve: Coroutine[Any, Any, None]) -> int:
@@ -179,11 +177,16 @@ async def _run(serve: Coroutine[Any, Any, None]) -> int:
     return code
 
 
-async def _serve(client: Client, serving: Worker, metrics_listen: Address | None) -> None:
+async def _serve(
+    client: Client, serving: Worker, metrics_listen: Address | None, *, private: bool
+) -> None:
     async with AsyncExitStack() as stack:
         if metrics_listen is not None:
             stack.callback((await _serve_pages(client, serving, metrics_listen)).close)
         await stack.enter_async_context(client)
+        if private:
+            acl = await private_acl(client)
+            serving._settings = serving._settings._replace(acl=acl)  # noqa: SLF001
         await stack.enter_async_context(serving)
         if _is_loopback(serving.address) and client.server and not _is_loopback(client.server):
             logger.warning(

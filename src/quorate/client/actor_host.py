@@ -19,7 +19,7 @@ from quorate.client.core.requests import Callback, Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.driver import Driver, Link
-from quorate.client.errors import NoNode, TimedOutBefore
+from quorate.client.errors import CertificateRefused, NoNode, TimedOutBefore
 from quorate.client.values import State
 from quorate.errors import UsageError
 from quorate.protocol import actor_records as records
@@ -49,6 +49,7 @@ class DriverHost:
         self._driver, self._loop = driver, driver.loop
         self.cluster_date = ClusterDate(SKEW_MAX_MS)
         self.caller = Caller(self)
+        self._timed_runs: dict[Callable[[object], None], None] = {}
         self._states = driver.listen()
         self._states.waiter = Callback(self._on_state)
         self._on_state(None)
@@ -59,6 +60,13 @@ class DriverHost:
             self.caller.close(self._driver.front.failure)
             for call in list(self.on_closed):
                 call(cast("Exception", self.caller.failure))
+
+    def on_refusal(self, error: Exception) -> None:
+        """End the calls and steps that wait for the nodes, which refuse the client for now."""
+        if self._driver.front.state is not State.CONNECTED:
+            self._loop.call_soon(partial(self.caller.refuse, error))
+            for end in self._timed_runs:
+                end(error)
 
     def wall_ms(self) -> int:
         """The machine's wall clock, in milliseconds since 1970."""
@@ -102,7 +110,7 @@ class DriverHost:
 
     def dial(self, address: str, end: Receiver) -> Stop:
         """Connect to a worker, with the client's TLS context if the worker speaks TLS."""
-        owner = _Dialling(self._driver, end, has_tls=address.startswith(TLS))
+        owner = _Dialling(self._driver, end, address)
         if address.startswith(TLS) and owner.tls is None:
             raise UsageError(f"the worker {address} speaks TLS, so connect with tls=")
         return self._driver.connect(parse_hosts(address.removeprefix(TLS))[0][0], owner).abort
@@ -130,10 +138,12 @@ class DriverHost:
         stop: Stop = do_nothing
         if due_ms is not None and not future.done():
             stop = self.later(max(due_ms - driver.now_ms(), 1), time_out)
+            self._timed_runs[end] = None
         try:
             outcome = await future
         finally:
             fibers.is_stopped = True
+            self._timed_runs.pop(end, None)
             stop()
         if isinstance(outcome, Exception):
             raise outcome
@@ -168,8 +178,9 @@ class _Dialling:
 
     open_socket: Callable[[], socket.socket] | None = None
 
-    def __init__(self, driver: Driver, end: Receiver, *, has_tls: bool) -> None:
-        self.tls, self._end = driver.tls if has_tls else None, end
+    def __init__(self, driver: Driver, end: Receiver, address: str) -> None:
+        self.tls = driver.tls if address.startswith(TLS) else None
+        self._end, self._address = end, address
 
     def on_opened(self, link: Link) -> None:
         self._end.on_opened(link)
@@ -181,7 +192,7 @@ class _Dialling:
         self._end.close(reason)
 
     def on_refused(self, link: Link, reason: str) -> None:  # noqa: ARG002
-        self._end.close(reason)
+        self._end.refuse(CertificateRefused(f"the worker {self._address}: {reason}"))
 
     def on_failed(self, link: Link, error: Exception) -> None:  # noqa: ARG002
         self._end.close(error_text(error))

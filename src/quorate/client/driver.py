@@ -770,6 +770,8 @@ class Driver(Environment, ABC):
         for states in self._opening:
             self._opening[states], states.is_over = core.refusal, True
             _wake(states)
+        if self.actors is not None:
+            self.actors.on_refusal(core.refusal)
         self._logs[core].report(core, [], [])
 
     def _finish(self, finished: list[tuple[Request[Any], Any, QuorateError | None]]) -> None:

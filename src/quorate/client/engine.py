@@ -34,6 +34,7 @@ from quorate.client.dialling import (
 from quorate.client.driver import FORKED, Driver, Link, Loop, Owner
 from quorate.client.errors import ClientClosed
 from quorate.client.pairing import JOB_CONTENDER
+from quorate.client.tls import why_refused
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.extensions import SocketAddress
@@ -149,16 +150,20 @@ class _Link(asyncio.Protocol):
             engine.on_failed(self, error)
             return
         reason, name = NO_ADDRESS, host.removesuffix(".") if engine.tls else None
+        refusal = ""
         for address, port in addresses:
             try:
                 await loop.create_connection(
                     lambda: self, address, port, ssl=engine.tls, server_hostname=name
                 )
             except (OSError, UnicodeError) as error:  # TLS errors are OSErrors, too
-                reason = error_text(error)
+                reason, refusal = error_text(error), why_refused(error) or refusal
             else:
                 return
-        engine.on_closed(self, reason)
+        if refusal:
+            engine.on_refused(self, refusal)
+        else:
+            engine.on_closed(self, reason)
 
     def write(self, data: bytes) -> None:
         assert self._transport is not None
@@ -220,6 +225,9 @@ class _Link(asyncio.Protocol):
         if exc is None and self._was_reset():
             exc = ConnectionResetError("the connection was reset")
         try:
+            if refusal := why_refused(exc):  # TLS 1.3 tells only after the handshake
+                self._engine.on_refused(self, refusal)
+                return
             self._engine.on_closed(self, str(exc) if exc else CLOSED_BY_NODE, by_node=exc is None)
         finally:
             self._close_duplicate()

@@ -17,7 +17,7 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   │   ├── CallFailed             a call does not fit its replicated class, or exceeds a limit
     │   │   ├── UnfitData              also a UsageError: the znode cannot take the data of a set
     │   │   └── Unsupported            this service does not support the request
-    │   ├── AuthFailed                 the service did not accept your credentials
+    │   ├── AuthFailed                 a login or a certificate is missing or was refused
     │   ├── Unreachable                no node answered in time; no write was sent
     │   ├── Overloaded                 (of quorate.errors) refused for now; try again later
     │   ├── Conflict                   other transactions were in the way until the time was over
@@ -151,12 +151,15 @@ class AuthFailed(DidNotHappen):
     """A login or a certificate is missing or was refused; the message says which."""
 
 
-class CertificateRefused(AuthFailed):
-    """TLS has failed, because one side lacks a certificate that the other accepts."""
-
-
 class Unreachable(DidNotHappen):
     """No node answered in time. The request was never sent, or was a read."""
+
+
+class CertificateRefused(AuthFailed, Unreachable):
+    """TLS has failed, because one side lacks a certificate that the other accepts.
+
+    It is also an ``Unreachable``: the client stays open, and works again once the files are right.
+    """
 
 
 class ClientClosed(DidNotHappen):

@@ -65,7 +65,9 @@ class SessionLog:
                 logger.warning("session %#x has expired; opening a new one", self._session.id)
         if core.refusal is not None and not self._is_refused:
             self._is_refused = True
-            logger.error("refused: %s", core.refusal)
+            # Jobs, watches and workers go on waiting, so perhaps no caller gets the error.
+            is_running = self._session.id and not core.settings.is_supervisor
+            (work_logger if is_running else logger).error("cannot connect to %s", core.refusal)
         if not states and self._failure not in ("", core.last_failure):
             logger.info("cannot connect to %s", core.last_failure)
         self._failure = core.last_failure

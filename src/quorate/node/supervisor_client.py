@@ -16,6 +16,7 @@ from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed
 from quorate.client.log import logger
+from quorate.client.tls import renewing
 from quorate.client.values import State
 from quorate.errors import QuorateError, SettingsError
 from quorate.node.settings.node_settings import NodeSettings
@@ -164,7 +165,7 @@ class _Shift:
 
 def _explain(error: QuorateError) -> str:
     hint = "; all groups need the same --groups-secret-file and --groups"
-    return f"{error}{hint if isinstance(error, AuthFailed) else ''}"
+    return f"{error}{hint if type(error) is AuthFailed else ''}"
 
 
 def tls_for(settings: NodeSettings, hosts: str = "") -> ssl.SSLContext | None:
@@ -186,12 +187,16 @@ def tls_for(settings: NodeSettings, hosts: str = "") -> ssl.SSLContext | None:
     is_plain = any(address.port in ports for address in settings.listen) and not is_secured
     if is_plain or files is None or not tls.client_tls_listen:
         return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    context.load_cert_chain(files.cert, files.key, password="")
-    peers = tls.peer_files
-    for anchor in (files.cert, *files.all_cas):
-        context.load_verify_locations(anchor)
-    if not files.all_cas or (peers is not None and peers.cert != files.cert):
-        context.load_default_certs()  # a certificate for clients alone may be from a public CA
-    return context
+
+    def build() -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.load_cert_chain(files.cert, files.key, password="")
+        peers = tls.peer_files
+        for anchor in (files.cert, *files.all_cas):
+            context.load_verify_locations(anchor)
+        if not files.all_cas or (peers is not None and peers.cert != files.cert):
+            context.load_default_certs()  # a certificate for clients alone may be from a public CA
+        return context
+
+    return renewing(build, (files.cert, files.key, *files.all_cas))

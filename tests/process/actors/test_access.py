@@ -166,7 +166,7 @@ def test_calls_over_tls(tmp_path):
                     await without.actor("a", Safe).add()
             async with worker(own, tls=serving(other.node(1))):
                 assert await own.actor("a", Safe).add() == 3
-                with pytest.raises(quorate.TimedOutBefore, match="certificate"):
+                with pytest.raises(quorate.AuthFailed, match="certificate"):
                     await caller.actor("a", Safe, timeout_ms=1_500).add()
 
     with QuorateServer(client_tls_listen=secure, **files) as server:

@@ -155,3 +155,30 @@ async def test_a_changed_digest_password_is_added_to_the_first(cluster, file):
         for _ in range(2):
             await asyncio.gather(client.get("/old"), client.get("/new"))
             cluster.disconnect(client)
+
+
+@in_virtual_time(nodes=3, groups=2)
+async def test_a_refused_certificate_ends_calls_but_not_the_client(cluster, monkeypatch):
+    """While one node accepts it, nothing fails. Afterwards the client recovers by itself."""
+    async with cluster.connect(cluster.hosts(2)) as client:
+        engine, hold = client._engine, await client.lock("/l").acquire()
+        refusing = {cluster.address(node) for node in cluster.nodes()[1:]}
+
+        def on_opened(link, original=engine.on_opened):
+            if str(engine._core_by_link[link].endpoint) in refusing:
+                link.abort()
+                engine.on_refused(link, "no certificate")
+            else:
+                original(link)
+
+        monkeypatch.setattr(engine, "on_opened", on_opened)
+        cluster.disconnect(client)
+        await client.create("/a")
+        assert hold.is_sure
+        refusing.add(cluster.address(cluster.nodes()[0]))
+        cluster.disconnect(client)
+        for call in (client.get, client.delete, lambda path: client.lock(path).acquire()):
+            with refused_within(1.5, "group 1.*no certificate"):
+                await call("/a")
+        refusing.clear()
+        await client.lock("/a").acquire(timeout_ms=2_000)

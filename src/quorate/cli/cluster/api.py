@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import click
 
-from quorate.cli.ask import NotSent, read_page, request, status_page
+from quorate.cli.ask import NotSent, TlsRefused, read_page, request, status_page
 from quorate.cli.options import FILE, naming
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.cluster.addresses import Address
@@ -124,6 +124,7 @@ class Cluster:
                 code, body = self.request(address, "GET", "/cluster", _ASK_SECONDS)
             except OSError as error:
                 failures.append(f"{address}: {error}")
+                codes |= _codes_of(error)
                 continue
             content = read_page(body)
             if code == 200 and "leader" in content:
@@ -158,6 +159,7 @@ class Cluster:
                 code, body = self.request(address, "POST", path, _CHANGE_SECONDS, content)
             except NotSent as error:
                 failures.append(f"{address}: {error}")
+                codes |= _codes_of(error)
                 continue
             except OSError as error:
                 raise OutcomeUnknown(
@@ -175,6 +177,11 @@ class Cluster:
             failures.append(f"{address}: {message}")
             codes.add(code)
         raise _failure(failures, codes)
+
+
+def _codes_of(error: OSError) -> set[int]:
+    """A refused certificate counts like a refused token."""
+    return {401} if isinstance(error, TlsRefused) else set()
 
 
 def _failure(failures: list[str], codes: set[int]) -> DidNotHappen:

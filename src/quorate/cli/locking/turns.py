@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 import signal
 import sys
 from collections.abc import Coroutine
@@ -21,7 +20,7 @@ from quorate.cli.locking.job import Ending, Job
 from quorate.cli.locking.once import OncePer, Skipped
 from quorate.cli.locking.processes import now_ms
 from quorate.cli.tls_options import TlsFiles
-from quorate.client import Client, Hold, Lock, LockBusy, Unreachable, connect
+from quorate.client import AuthFailed, Client, Hold, Lock, LockBusy, Unreachable, connect
 from quorate.client.naming import own_note
 from quorate.errors import QuorateError, UsageError
 from quorate.printable import printable
@@ -31,8 +30,6 @@ EXIT_FAILED: Final = 125
 REQUEST_TIMEOUT_MS: Final = 10_000
 GRACE_PARTS_MIN: Final = 5
 """A longer grace than this part of the session timeout would stop commands in normal operation."""
-_TLS_REFUSAL: Final = re.compile(r"\[SSL: (?!UNEXPECTED_EOF)")
-"""OpenSSL's messages for a node that answered, but failed the handshake; waiting will not help."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +145,7 @@ class _Turns:
             except Unreachable as error:
                 if self._wait_ms:
                     self._wait_ms = max(0, self._wait_ms - (now_ms() - began_ms))
-                if not (options.is_election or self._wait_ms) or _TLS_REFUSAL.search(str(error)):
+                if not (options.is_election or self._wait_ms) or isinstance(error, AuthFailed):
                     raise
                 if is_first:
                     self._report(f"{error}; still trying", is_news=options.is_election)

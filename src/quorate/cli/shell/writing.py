@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 
 import click
 
 from quorate.cli.shell.access import parse_entries
 from quorate.cli.shell.objects import data_for
 from quorate.cli.shell.shell import Shell
-from quorate.client import OPEN_ACL
-from quorate.errors import UsageError
+from quorate.client import OPEN_ACL, AclEntry, NoNode
+from quorate.errors import QuorateError, UsageError
 
 _VERSION = click.option(
     "--version", type=int, metavar="N", help="Require this version; see `stat`."
@@ -102,6 +103,7 @@ _CHACL_HELP = """Replace a znode's access control list.
 world:anyone:r                 any client may read
 user:bob:secret:cdrwa          user bob with this password has all permissions
 digest:bob:HASH:cdrwa          the same, as `acl` shows it
+sasl:bob:cdrwa                 the SASL user bob has all permissions
 ip:10.0.0.0/8:rw               clients from this network may read and write
 auth::cdrwa                    your current identities have all permissions
 
@@ -110,17 +112,40 @@ Permissions: c create and d delete children, r read, w write, a change this list
 
 
 @click.command("chacl", help=_CHACL_HELP)
+@click.option("-r", "recursive", is_flag=True, help="Of all descendants too.")
 @_VERSION
 @click.argument("path")
 @click.argument("entries", nargs=-1, required=True, metavar="ENTRY...")
 @click.pass_obj
-def chacl(shell: Shell, version: int | None, path: str, entries: tuple[str, ...]) -> None:
+def chacl(
+    shell: Shell, recursive: bool, version: int | None, path: str, entries: tuple[str, ...]
+) -> None:
     """Replace the access control list."""
     place = shell.path(path)
-    stat = shell.client.set_acl(
-        place, parse_entries(entries, shell.digest_algorithm), version=version
-    )
+    acl = parse_entries(entries, shell.digest_algorithm)
+    if recursive and version is not None:
+        raise UsageError("a version is that of one znode, so it cannot be combined with -r")
+    if recursive:
+        _chacl_below(shell, place, acl)
+    stat = shell.client.set_acl(place, acl, version=version)
     shell.answer("", path=place, stat=stat._asdict())
+
+
+def _chacl_below(shell: Shell, place: str, acl: list[AclEntry]) -> None:
+    """List all before the first change, since the new list may not let this client read."""
+    paths = []
+    for name in shell.client.children(place):
+        child = f"{place.rstrip('/')}/{name}"
+        if shell.client._root + child != "/zookeeper":  # noqa: SLF001
+            with suppress(NoNode):
+                paths += [child, *shell.client.descendants(child)]
+    for done, path in enumerate(reversed(paths)):
+        try:
+            with suppress(NoNode):
+                shell.client.set_acl(path, acl)
+        except QuorateError:
+            click.echo(f"quorate: changed {done:,} of {len(paths) + 1:,} znodes", err=True)
+            raise
 
 
 @click.command("auth")

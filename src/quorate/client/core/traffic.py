@@ -23,6 +23,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Iterator
+from copy import copy
 from functools import partial
 from itertools import chain
 from typing import Any, Final, Protocol
@@ -551,11 +552,13 @@ class Traffic:
                 self.finish(request, None, error)
 
     def refuse(self, refusal: QuorateError) -> None:
-        """Fail the requests of callers, because no node admits the client for now."""
+        """Fail the pending requests, because no node admits the client for now."""
         for request in list(self.pending()):
-            if request.origin is _CALLER and not request.is_settled:
+            if not request.is_settled:
                 is_unknown = request.kind is _WRITE and request.sendings > 0
-                self.finish(request, None, _lost(request, str(refusal)) if is_unknown else refusal)
+                self.finish(
+                    request, None, _lost(request, str(refusal)) if is_unknown else copy(refusal)
+                )
 
     def end(self, failure: QuorateError | None) -> None:
         """Fail all pending requests because the client is closed."""

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
 from quorate.client.engine import Engine
-from quorate.client.errors import ClientClosed, NoNode, Unreachable
+from quorate.client.errors import AuthFailed, ClientClosed, NoNode, Unreachable
 from quorate.client.values import Contender, Znode
 from quorate.client.watch import Watch
 from quorate.protocol import recipe_layout as layout
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
 
 T = TypeVar("T")
+
+_NO_VALUE = object()
 
 
 class Changes(Generic[T]):
@@ -37,7 +39,7 @@ class Changes(Generic[T]):
         self._engine, self._watch = engine, watch
         self._read = read
         self._key = key
-        self._last = object()
+        self._last = _NO_VALUE
         self._is_stale = True  # stays set if a read is cancelled
 
     async def next(self, *, timeout_ms: float | None = None) -> T:
@@ -55,7 +57,9 @@ class Changes(Generic[T]):
             try:
                 await self._watch.skip(timeout_ms=self._engine.left(due_ms))
                 value = await self._read(timeout_ms=self._engine.left(due_ms))
-            except Unreachable:
+            except Unreachable as error:
+                if isinstance(error, AuthFailed) and self._last is _NO_VALUE:
+                    raise
                 continue
             self._is_stale = False
             last, self._last = self._last, self._key(value)

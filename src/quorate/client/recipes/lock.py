@@ -15,6 +15,7 @@ from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
 from quorate.client.errors import (
     WITHHELD_TEXT,
+    AuthFailed,
     LockBusy,
     NoNode,
     TimedOutBefore,
@@ -147,7 +148,7 @@ class Lock(Blocks):
                 hold = Hold(self._engine, contender)
                 if hold.is_sure:
                     return hold, contender
-            except TimedOutUnreachable:
+            except (TimedOutUnreachable, AuthFailed):
                 raise
             except Unreachable as error:  # only without waiting, after ``request_timeout_ms``
                 raise TimedOutUnreachable(str(error)) from None

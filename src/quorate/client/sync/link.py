@@ -31,6 +31,7 @@ from quorate.client.dialling import (
 )
 from quorate.client.driver import Owner
 from quorate.client.sync.loop_thread import Call, Future, LoopThread, Task
+from quorate.client.tls import why_refused
 from quorate.errors import QuorateError
 from quorate.protocol.extensions import SocketAddress
 
@@ -122,19 +123,22 @@ class SocketLink:
         except (OSError, UnicodeError, QuorateError) as error:
             driver.on_failed(self, error)
             return
-        reason = NO_ADDRESS
+        reason, refusal = NO_ADDRESS, ""
         for address, port in addresses:
             try:
                 await self._connect(address, port)
                 if driver.tls is not None:
                     await self._shake_hands(driver.tls, host.removesuffix("."))
             except (OSError, ValueError) as error:  # TLS errors are OSErrors, too
-                reason = error_text(error)
+                reason, refusal = error_text(error), why_refused(error) or refusal
                 self._close()
             else:
                 self._open()
                 return
-        driver.on_closed(self, reason)
+        if refusal:
+            driver.on_refused(self, refusal)
+        else:
+            driver.on_closed(self, reason)
 
     def _look_up(self, endpoint: Endpoint) -> Future:
         """Resolve the endpoint's name in a new thread, because a lookup cannot be interrupted."""
@@ -251,6 +255,9 @@ class SocketLink:
         """Close the socket and tell the driver why: ``error``, or None if the node closed it."""
         self._is_closed_by_node = error is None and self._socket is not None
         self._close()
+        if refusal := why_refused(error):  # TLS 1.3 tells only after the handshake
+            self._driver.on_refused(self, refusal)
+            return
         reason = CLOSED_BY_NODE if error is None else str(error)
         self._driver.on_closed(self, reason, by_node=error is None)
 

@@ -13,7 +13,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing.procedure import Procedure
 from quorate.client.core.routing.router import Router
 from quorate.client.engine import Engine
-from quorate.client.errors import AuthFailed
+from quorate.client.errors import AuthFailed, CertificateRefused
 from quorate.client.hosts import read_hosts
 from quorate.errors import UsageError
 from quorate.machines.rounds import credentials
@@ -77,6 +77,8 @@ async def root_client(
     try:
         await client.start()
         yield client
+    except CertificateRefused:
+        raise
     except AuthFailed:
         raise AuthFailed("the groups have another secret: check --secret-file") from None
     finally:

@@ -30,6 +30,7 @@ from typing import Any, NamedTuple, cast
 
 from quorate.node.peers.write_now import socket_of, write_now
 from quorate.node.security.failures import PLAINTEXT, TLS_RECORD, why
+from quorate.protocol.extensions import OWN_CLIENT, OWN_SUPERVISOR, TLS_ONLY
 
 _HANDSHAKE_BYTES_MAX = 128 << 10
 _READ_BYTES = 256 << 10
@@ -258,6 +259,8 @@ class TlsProtocol(asyncio.Protocol):
 
     def _take_plaintext(self, data: bytes) -> None:
         if not self._options.takes_plaintext:
+            if OWN_CLIENT in data or OWN_SUPERVISOR in data:  # others would misread the alert
+                self.raw.write(TLS_ONLY)
             self._refuse(PLAINTEXT)
             return
         self._stop_clock()

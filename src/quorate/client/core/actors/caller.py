@@ -179,6 +179,12 @@ class Caller:
         for link in list(self._links.values()):
             link.close("the client is closed")
 
+    def refuse(self, error: Exception) -> None:
+        """End the calls that need the nodes to reach their worker."""
+        for call in list(self._calls):
+            if call.link is None or not call.link.is_trusted:
+                self.fail(call, error)
+
     def flush(self) -> None:
         """Confirm all replies, and write the buffered frames of all connections to workers."""
         for link in self._links.values():

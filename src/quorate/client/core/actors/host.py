@@ -39,6 +39,9 @@ class Receiver(Protocol):
     def close(self, reason: str) -> None:
         """Called when the connection has ended or could not be opened."""
 
+    def refuse(self, error: Exception) -> None:
+        """Called instead of ``close`` if another attempt would fail in the same way."""
+
 
 class Host(Protocol):
     """The clocks, timers, sockets and client that actors' pure code uses; ``root``: the chroot."""

@@ -56,7 +56,7 @@ class Link(wire.Channel, Generic[C]):
         self._heard = self._acknowledged = self._silences = 0
         self._is_confirming = self._is_check_due = False
         self._stop_dialling: Stop | None = None
-        Fibers(self._refuse).advance(self._dial(store))
+        Fibers(self.refuse).advance(self._dial(store))
 
     def _dial(self, store: Store) -> Steps[None]:
         yield store.sleep(0)
@@ -70,7 +70,8 @@ class Link(wire.Channel, Generic[C]):
         elif not self.is_closed:
             self._stop_dialling = self._host.dial(self.address, self)
 
-    def _refuse(self, error: Exception) -> None:
+    def refuse(self, error: Exception) -> None:
+        """End the connection, and its calls with ``error``."""
         for call in list(self.calls.values()):
             self._caller.fail(call, error)
         self.close(str(error))

@@ -14,6 +14,7 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.driver import abandoning
 from quorate.client.errors import (
     WITHHELD_TEXT,
+    AuthFailed,
     LockBusy,
     NoNode,
     TimedOutBefore,
@@ -146,7 +147,7 @@ class Lock(Blocks):
                 hold = Hold(self._engine, contender)
                 if hold.is_sure:
                     return hold, contender
-            except TimedOutUnreachable:
+            except (TimedOutUnreachable, AuthFailed):
                 raise
             except Unreachable as error:  # only without waiting, after ``request_timeout_ms``
                 raise TimedOutUnreachable(str(error)) from None
