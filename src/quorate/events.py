@@ -591,7 +591,7 @@ USERS_LOADED = Event(
     "users_loaded",
     INFO,
     "{count} SASL users loaded from {file}",
-    "after SIGHUP, or at the first authentication after the file changed",
+    "after SIGHUP, or when the file has changed",
 )
 USERS_UNUSABLE = Event(
     "users_unusable",

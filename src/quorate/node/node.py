@@ -80,7 +80,7 @@ from quorate.prometheus import render
 from quorate.replication.controls import FilesLost
 from quorate.replication.incarnations import era_of, start_of
 from quorate.replication.stored_incarnations import known_incarnations
-from quorate.service.controls import Control, NodeAddresses, SetLimits
+from quorate.service.controls import Control, NodeAddresses, SetLimits, UsersRemoved
 from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
@@ -640,6 +640,8 @@ class Node:
         if self._files.is_lost != self._are_files_lost:
             self._are_files_lost = not self._are_files_lost
             self._control(FilesLost(self._are_files_lost))
+        if (users := self._settings.sasl_users) is not None and (removed := users.poll()):
+            self._control(UsersRemoved(removed))
 
     def _space_changed(self, is_full: bool) -> None:
         self._control(DiskSpace(is_full))

@@ -3,7 +3,7 @@
 Certificates, SASL users, the log level, ``data_max`` and ``feature_level_max`` take effect at once.
 Other changes are logged as needing a restart. An invalid file is logged and changes nothing.
 
-Invariant: a reload never stops the node or closes a connection.
+Invariant: a reload never stops the node, and closes only the connections of removed users.
 """
 
 from __future__ import annotations

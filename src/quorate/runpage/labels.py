@@ -25,6 +25,7 @@ _RUNS: dict[type, str] = {
     batch.Attach: "resume session",
     batch.AddIdentities: "auth",
     batch.Expire: "expire session",
+    batch.Dismiss: "dismiss session",
     batch.Reap: "reap",
 }
 _WITH_PATH: dict[int, str] = {

@@ -21,6 +21,7 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     BACKUP    kind u8 | cut i64
     BACKUP_3  as BACKUP | commit wait in ms u16
     FOUND_3   as FOUND, for a root group whose data is lost
+    DISMISS   kind u8 | epoch u64 | count u32 | count * session i64
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
@@ -63,6 +64,7 @@ AUDIT: Final = 10
 FOUND: Final = 11
 RAN: Final = 12
 SWITCH_3: Final = 13
+DISMISS: Final = 14
 BACKUP: Final = 128
 BACKUP_3: Final = 129
 FOUND_3: Final = 130
@@ -79,6 +81,8 @@ _ATTACH_HEAD: Final = Struct(">BqQI16s")
 _IDENTITY_HEAD: Final = Struct(">BqQ")
 _EXPIRE_HEAD: Final = Struct(">BqQI")
 _SILENT_SESSION: Final = Struct(">qIQQ")
+_DISMISS_HEAD: Final = Struct(">BQI")
+_SESSION_ID: Final = Struct(">q")
 _REAP_HEAD: Final = Struct(">BI")
 _SWITCH_HEAD: Final = Struct(">BQIIqqI")
 _WAKE_HEAD: Final = Struct(">BI")
@@ -146,6 +150,13 @@ class Expire(NamedTuple):
     epoch: int = 0
 
 
+class Dismiss(NamedTuple):
+    """Dismisses sessions that the leader of ``epoch`` found without rights; feature level 3."""
+
+    epoch: int
+    sessions: tuple[int, ...]
+
+
 class Reap(NamedTuple):
     """Deletes empty containers and expired TTL znodes; apply checks each one again."""
 
@@ -188,6 +199,7 @@ Run: TypeAlias = (
     | Attach
     | AddIdentities
     | Expire
+    | Dismiss
     | Reap
     | Switch
     | Wake
@@ -222,6 +234,10 @@ def encode_run(run: Run) -> bytes:
             assert len(sessions) <= _EXPIRE_MAX
             head = _EXPIRE_HEAD.pack(EXPIRE, as_of_ms, epoch, len(sessions))
             return head + b"".join(_SILENT_SESSION.pack(*session) for session in sessions)
+        case Dismiss(epoch, ids):
+            return _DISMISS_HEAD.pack(DISMISS, epoch, len(ids)) + b"".join(
+                map(_SESSION_ID.pack, ids)
+            )
         case Switch():
             return _encode_switch(run)
         case Ran(epoch, number, outcome):
@@ -354,6 +370,13 @@ def _read_expire(payload: bytes, position: int) -> tuple[Run, int]:
     return Expire(as_of_ms, sessions, epoch), end
 
 
+def _read_dismiss(payload: bytes, position: int) -> tuple[Run, int]:
+    _kind, epoch, count = _DISMISS_HEAD.unpack_from(payload, position)
+    start = position + _DISMISS_HEAD.size
+    end = start + count * _SESSION_ID.size
+    return Dismiss(epoch, tuple([it[0] for it in _SESSION_ID.iter_unpack(payload[start:end])])), end
+
+
 def _read_reap(payload: bytes, position: int) -> tuple[Run, int]:
     _kind, count = _REAP_HEAD.unpack_from(payload, position)
     position += _REAP_HEAD.size
@@ -425,6 +448,7 @@ _READERS: Final = {
     ATTACH: _read_attach,
     IDENTITY: _read_identity,
     EXPIRE: _read_expire,
+    DISMISS: _read_dismiss,
     REAP: _read_reap,
     SWITCH: _read_switch,
     WAKE: _read_wake,

@@ -32,6 +32,12 @@ class ClientCongested(NamedTuple):
     is_congested: bool
 
 
+class UsersRemoved(NamedTuple):
+    """These SASL users are no longer in the node's file."""
+
+    users: tuple[str, ...]
+
+
 class RunnerDone(NamedTuple):
     """A runner's answer to the work of ``ServerTurn.work``."""
 
@@ -125,6 +131,7 @@ Control: TypeAlias = (
     | RunnerEnded
     | ResetCounters
     | SetLimits
+    | UsersRemoved
     | NodeAddresses
     | ReconfigLines
     | ReconfigDone

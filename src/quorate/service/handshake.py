@@ -26,6 +26,7 @@ from quorate.protocol.handshake import (
     encode_refused,
     parse_connect,
 )
+from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.service.authenticator import Authenticator
 from quorate.service.availability import Availability
 from quorate.service.batch import Attach, Open
@@ -37,6 +38,7 @@ from quorate.service.group_member import SUPERVISOR_SUFFIX, GroupMember
 from quorate.service.lost_history import LostHistory
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
+from quorate.tree.logins import OWES_SASL
 from quorate.tree.sessions import Session
 from quorate.tree.tree import Tree
 
@@ -193,9 +195,17 @@ class Handshakes:
             if timeout_ms != request.timeout_ms and len(changed) < _CHANGED_TIMEOUTS_MAX:
                 changed.append(ChangedTimeout(client.address, request.timeout_ms, timeout_ms))
         else:
+            if not client.credentials.is_admitted and self._has_sasl_login(session_id):
+                identities += (OWES_SASL,)  # or pings alone would keep a removed user's locks
             self._submissions.add_run(
                 Attach(session_id, number, timeout_ms, request.password, identities)
             )
+
+    def _has_sasl_login(self, session_id: int) -> bool:
+        session = self._tree.sessions.get(session_id)
+        if session is None or self._tree.state.level < LEVEL_WITH_ACCESS:
+            return False
+        return any(scheme == "sasl" for scheme, _ in session.identities)
 
     def _connect_read_only(self, client: Client, request: ConnectRequest) -> None:
         identities = self._authenticator.introduce(client.credentials, client.address)

@@ -97,7 +97,8 @@ class ParkingStateMachine:
             group.is_freed = False
             self._connections.lock_waits.wake_reads(self._handler)
             for freed_id in group.parking.freed(group.locks):
-                self._resume(freed_id, date_ms)
+                if freed_id in group.parking.sessions:  # or a freed write has dismissed it
+                    self._resume(freed_id, date_ms)
         while group.released:
             adopted = group.released.pop()
             if adopted.session_id in self._tree.sessions:  # or a freed write has claimed it

@@ -58,6 +58,7 @@ from quorate.service.controls import (
     RunnerDone,
     RunnerEnded,
     SetLimits,
+    UsersRemoved,
 )
 from quorate.service.counters import ChangedTimeout, ClosedConnection
 from quorate.service.data_cap import NO_CAP
@@ -392,6 +393,8 @@ class CoordinationServer:
                 service.connections.set_subject(event.connection, event.subject)
             case ClientCongested():
                 service.connections.set_congested(event.connection, event.is_congested)
+            case UsersRemoved():
+                service.departures.remove_file_users(event.users)
             case CommitWaitOver():
                 self._commit_wait.end_timer()
             case ResetCounters():

@@ -28,6 +28,7 @@ from quorate.service.client import Client, RequestHandler
 from quorate.service.config_znode import ConfigZnodeWriter
 from quorate.service.connections import Connections
 from quorate.service.data_cap import DataCap
+from quorate.service.departures import Departures
 from quorate.service.four_letter_words import FourLetterWords
 from quorate.service.group_client import LockWaits
 from quorate.service.group_member import GroupMember
@@ -94,6 +95,8 @@ class ClientService(RequestHandler):
         read_only = ReadOnlyMode(node_id, incarnation, random_bytes, is_allowed=settings.read_only)
         self.availability = available = Availability(connections, read_only)
         self.expiry = SessionExpiry(node_id, incarnation, settings, tree, connections, log)
+        self.departures = Departures(tree, connections, log, self.expiry, watches)
+        tree.state.on_policy = self.departures.follow_policy
         self.words = words = FourLetterWords(self.statistics, connections, tree, watches, settings)
         self.handshakes = Handshakes(
             self,
@@ -121,6 +124,7 @@ class ClientService(RequestHandler):
             self.handshakes,
             self.requests,
             self.expiry,
+            self.departures,
             self.members,
             group,
             self.data_cap,

@@ -48,6 +48,10 @@ class SessionClock:
     def __len__(self) -> int:
         return len(self._patience_ms)
 
+    def has(self, session_id: int) -> bool:
+        """Whether this session has a timer."""
+        return session_id in self._patience_ms
+
     def clear(self) -> None:
         """Drop all timers."""
         self._heard_ms.clear()

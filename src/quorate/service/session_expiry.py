@@ -76,10 +76,10 @@ class SessionExpiry:
             if confirmed is not None:
                 self._submissions.add_run(confirmed)
 
-    def close_attachment(self, owner: Owner) -> None:
+    def close_attachment(self, owner: Owner, reason: str = "its session moved or expired") -> None:
         """Close the connection of a session that ended or moved, if it is on this node."""
         node, incarnation, connection = owner
         if (node, incarnation) == (self._node_id, self._incarnation):
             client = self._connections.clients.get(connection)
             if client is not None:
-                self._connections.close(client, "its session moved or expired")
+                self._connections.close(client, reason)

@@ -25,10 +25,12 @@ from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.service.batch import DISCONNECT_ONLY, Expire, Reap, Run, SilentSession
+from quorate.service.batch import DISCONNECT_ONLY, Dismiss, Expire, Reap, Run, SilentSession
 from quorate.service.session_clock import SessionClock
 from quorate.service.settings import ServiceSettings
-from quorate.tree.sessions import STAGED
+from quorate.service.trespassers import Trespassers
+from quorate.tree.sessions import STAGED, Session
+from quorate.tree.state import State
 from quorate.tree.tree import Tree
 
 NOTICE_SESSIONS_MAX: Final = 100_000
@@ -44,6 +46,7 @@ class SessionTracker:
     def __init__(self, settings: ServiceSettings) -> None:
         self._settings = settings
         self._clock = SessionClock(settings.clock_bucket_ms)
+        self._trespassers = Trespassers()
         self._is_leading = False
         self._epoch = 0  # of the newest leadership
         self._ticked_ms = 0
@@ -72,6 +75,8 @@ class SessionTracker:
         self._clock.clear()
         for session_id, session in tree.sessions.items():
             self._clock.watch(session_id, session.timeout_ms, self._listened_ms)
+        self._trespassers = Trespassers()
+        self.check_all_rights(tree.state)
         self._reap_due_ms = now_ms + self._settings.reap_interval_ms
         self._ttl_due_ms = now_ms + self._settings.ttl_interval_ms
 
@@ -124,6 +129,16 @@ class SessionTracker:
             self._clock.watch(session_id, timeout_ms, self._listened_ms)
             self._heard[session_id] = None
 
+    def check_rights(self, state: State, session: Session) -> None:
+        """The identities of this session have changed."""
+        if self._is_leading:
+            self._trespassers.look_at(state, session, self._listened_ms)
+
+    def check_all_rights(self, state: State) -> None:
+        """The rights of any session may have changed."""
+        if self._is_leading:
+            self._trespassers.look_at_all(state, self._listened_ms)
+
     def ended(self, session_id: int) -> None:
         self._clock.forget(session_id)
         self._heard.pop(session_id, None)
@@ -159,7 +174,7 @@ class SessionTracker:
     # ---- proposing -----------------------------------------------------------------------------
 
     def proposals(self, tree: Tree, now_ms: int) -> Iterable[Run]:
-        """On the leader, yield the session expiries and znode deletions that are due."""
+        """On the leader, yield the expiries, dismissals and znode deletions that are due."""
         if not self._is_leading:
             return
         silent = []
@@ -172,6 +187,10 @@ class SessionTracker:
         for begin in range(0, len(silent), _PROPOSED_MAX):
             found = tuple(silent[begin : begin + _PROPOSED_MAX])
             yield Expire(DISCONNECT_ONLY, found, self._epoch)
+        if self._trespassers.is_busy:
+            overdue = self._trespassers.overdue(tree.state, self._listened_ms)
+            for begin in range(0, len(overdue), _PROPOSED_MAX):
+                yield Dismiss(self._epoch, tuple(overdue[begin : begin + _PROPOSED_MAX]))
         if now_ms >= self._ttl_due_ms:
             yield from self._reap(tree, now_ms)
 

@@ -22,6 +22,7 @@ from quorate.service.batch import (
     AddIdentities,
     Attach,
     BackupCut,
+    Dismiss,
     Expire,
     Found,
     Open,
@@ -35,6 +36,7 @@ from quorate.service.client import RequestHandler
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter
 from quorate.service.connections import Connections
 from quorate.service.data_cap import DataCap
+from quorate.service.departures import Departures
 from quorate.service.group_member import GroupMember
 from quorate.service.handshake import Handshakes
 from quorate.service.parking_state_machine import ParkingStateMachine
@@ -44,6 +46,7 @@ from quorate.service.session_expiry import SessionExpiry
 from quorate.service.submissions import Submissions
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
+from quorate.tree.logins import has_void_password
 from quorate.tree.sessions import Owner
 from quorate.tree.tree import Tree
 
@@ -68,6 +71,7 @@ class TreeStateMachine:
         handshakes: Handshakes,
         requests: RareRequests,
         expiry: SessionExpiry,
+        departures: Departures,
         members: ConfigZnodeWriter,
         member: GroupMember,
         data_cap: DataCap,
@@ -81,6 +85,7 @@ class TreeStateMachine:
         self._handshakes = handshakes
         self._requests = requests
         self._expiry = expiry
+        self._departures = departures
         self._members = members
         self._member = member
         self._data_cap = data_cap
@@ -182,6 +187,8 @@ class TreeStateMachine:
                 self._apply_identities(run, context)
             case Expire():
                 self._expiry.expire_sessions(run, context)
+            case Dismiss():
+                self._departures.dismiss(run.sessions if run.epoch == context.epoch else ())
             case Switch():
                 self._tree.switch(run, context.epoch, context.date_ms)
             case Audit():
@@ -224,15 +231,21 @@ class TreeStateMachine:
             return
         if former is not None and former != owner:
             self._expiry.close_attachment(former)
+        self._tracker.check_rights(self._state, session)
         self._tracker.attached(session.session_id, run.timeout_ms)
         if client is not None:
             self._handshakes.finish(client, session)
 
     def _apply_identities(self, run: AddIdentities, context: ApplyContext) -> None:
         owner = Owner(context.node, context.incarnation, run.connection)
+        if has_void_password(self._state.gate.policy, run.identities):
+            self._departures.refuse_login(run.session_id, owner)
+            return
         added = all(
             self._tree.add_identity(run.session_id, owner, *identity) for identity in run.identities
         )
+        if (session := self._tree.sessions.get(run.session_id)) is not None:
+            self._tracker.check_rights(self._state, session)
         client = self._clients.get(run.connection) if context.local else None
         request = client.begin_apply(self._handler) if client is not None else None
         if client is None or request is None:

@@ -25,6 +25,7 @@ from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.tree import cache_locks
 from quorate.tree.acl import READ, Entry, is_valid_entry
+from quorate.tree.dismissals import change_policy
 from quorate.tree.logins import uses_old_password, without_notes
 from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
@@ -86,7 +87,7 @@ def apply_set_access(
     elif why_invalid(policy) or encoded != encode_policy(policy):  # a snapshot keeps this order
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     else:
-        state.set_policy(policy)
+        change_policy(state, policy)
     return encode_reply(xid, txn.zxid, 0) if with_reply else b""
 
 

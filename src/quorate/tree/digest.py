@@ -22,7 +22,7 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.tree.pages import Pages
-from quorate.tree.sessions import ADOPTED, Owner, Session
+from quorate.tree.sessions import DISMISSED, Owner, Session
 from quorate.tree.znode import ObjectZnode, Stored, Znode, digest_share, hash_record
 
 _MASK: Final = 2**64 - 1
@@ -77,7 +77,7 @@ def decode_session(data: bytes, at: int) -> tuple[Session, int]:
     )
     at += _SESSION.size
     end = at + size
-    if session_id <= 0 or timeout_ms < 0 or size < 0 or end > len(data) or standing > ADOPTED:
+    if session_id <= 0 or timeout_ms < 0 or size < 0 or end > len(data) or standing > DISMISSED:
         raise RemoteProtocolError("a session's record has an invalid id, timeout or size")
     identities: list[tuple[str, str]] = []
     for _ in range(count):

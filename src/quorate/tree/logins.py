@@ -17,6 +17,10 @@ from quorate.protocol.sasl import Secrets
 
 PASSWORD: Final = "password"  # noqa: S105 - the name of a scheme
 OWED: Final = "owed"
+OWES_SASL: Final = (OWED, "sasl")
+
+VOID_PASSWORD: Final = (PASSWORD, "")
+"""A login with this note logs its session out."""
 
 
 def without_notes(identities: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
@@ -43,6 +47,21 @@ def uses_old_password(policy: Policy, identities: tuple[tuple[str, str], ...]) -
     """Whether the end of a rotation would log these identities out."""
     notes = [each for each in identities if each[0] == PASSWORD]
     return any(note in notes_of(policy, user_of(note))[:-1] for note in notes)
+
+
+def has_void_password(policy: Policy, identities: tuple[tuple[str, str], ...]) -> bool:
+    """Whether they rest on a password that the policy does not have."""
+    return any(it[0] == PASSWORD and it not in notes_of(policy, user_of(it)) for it in identities)
+
+
+def after_attach(
+    policy: Policy, former: tuple[tuple[str, str], ...], new: tuple[tuple[str, str], ...]
+) -> tuple[tuple[str, str], ...]:
+    """The identities of a resumed session: those of its new connection, and what it owes."""
+    owed = [each for each in former if each[0] == OWED]
+    if policy.version:
+        owed += [(OWED, scheme) for scheme, _ in former if scheme in ("sasl", "digest")]
+    return tuple(dict.fromkeys([*new, *owed])) if owed else new
 
 
 def with_identity(

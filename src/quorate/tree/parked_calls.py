@@ -46,7 +46,7 @@ from quorate.tree.objects import (
     take_effect,
 )
 from quorate.tree.refused import Refused
-from quorate.tree.sessions import ADOPTED, Session
+from quorate.tree.sessions import ADOPTED, DISMISSED, Session
 from quorate.tree.state import State, Transaction
 from quorate.tree.watch_events import EventSink
 from quorate.tree.writes import remove, require
@@ -261,7 +261,9 @@ def _recorded_answer(
 def may_wait(state: State, path: bytes, znode: ObjectZnode, child: Znode) -> bool:
     """Whether the session of a parked call still has the rights that it needed."""
     session = state.sessions[child.ephemeral_owner]
-    if state.is_gated and not state.gate.permits(session, path, WRITE):
+    if session.standing == DISMISSED or (
+        state.is_gated and not state.gate.permits(session, path, WRITE)
+    ):
         return False
     identities = session.identities
     return znode.acl.permits(WRITE, identities) and znode.acl.permits(READ, identities)

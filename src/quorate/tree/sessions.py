@@ -15,11 +15,12 @@ from quorate.tree.acl import Identities
 from quorate.tree.results import Results
 from quorate.tree.rights import UNKNOWN
 
-# The standing of a session; all but the first occur only in groups (``group/adoption.py``).
+# The standing of a session; the middle three occur only in groups (``group/adoption.py``).
 PLAIN: Final = 0
 ROUTING: Final = 1  # its client follows its ephemerals to other groups
 STAGED: Final = 2  # it stands in for a session of another group, and cannot expire yet
 ADOPTED: Final = 3  # the same after the hand-over
+DISMISSED: Final = 4  # its client has lost its rights (``dismissals.py``)
 
 EPHEMERALS_MAX: Final = 100_000
 """Per session, without parked calls: they all go in one transaction, which blocks every node."""

@@ -21,7 +21,7 @@ Invariants (``check_state`` verifies them in tests):
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
 from quorate.errors import ClassMissing, InvariantBroken
@@ -47,7 +47,7 @@ from quorate.tree.paths import CONFIG, ROOT, SYSTEM, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quota, Quotas
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
-from quorate.tree.sessions import Session
+from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.views import Views
@@ -94,6 +94,7 @@ class State:
         deferred: the ``Query`` that the last read has left for a runner, until it is taken.
         effects: of users' code, while an outcome is applied; not state.
         gate: has the access policy.
+        on_policy: is told of each change in the log (``dismissals.py``); must not change the tree.
         is_gated: whether that is enabled; one check on the hot path.
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
@@ -130,6 +131,7 @@ class State:
         self.exists_needs_read = exists_needs_read
         self.acls = InternedAcls()
         self.gate = Gate()
+        self.on_policy: Callable[[Policy, list[tuple[Session, Owner]]], None] | None = None
         self.commit_wait = CommitWait()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}

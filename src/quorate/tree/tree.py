@@ -54,7 +54,7 @@ from quorate.tree.classes import Switch
 from quorate.tree.effects import Effects
 from quorate.tree.group import reads as group_reads
 from quorate.tree.group.group import Group
-from quorate.tree.logins import with_identity
+from quorate.tree.logins import after_attach, with_identity
 from quorate.tree.parking import END_FRAME
 from quorate.tree.paths import ROOT
 from quorate.tree.quotas import QUOTA, Excess
@@ -286,7 +286,8 @@ class Tree:
                 self._state.announce(path, self._state.znodes[path])
         session.timeout_ms = timeout_ms
         session.owner = owner
-        session.identities, session.rights = identities, UNKNOWN
+        session.identities = after_attach(self._state.gate.policy, session.identities, identities)
+        session.rights = UNKNOWN
         return session
 
     def add_identity(self, session_id: int, owner: Owner, scheme: str, id: str) -> bool:  # noqa: A002

@@ -9,8 +9,9 @@ One user a line, or ZooKeeper's own JAAS file, of which the section ``Server`` c
 
 Blanks around a name or a password are dropped, unless they are in the quotes of ``user_NAME``.
 
-The file is checked for changes on each authentication, which is rare: a new user needs no restart
-and no signal. A file that has become unusable changes nothing, and the log says so.
+The file is checked for changes on each authentication and ten times a second, so a change needs no
+restart and no signal. A file that has become unusable changes nothing, and the log says so. A user
+counts as removed only when the file has stayed the same for a while: it may be half written.
 
 Invariant: passwords are hashed as they are read; no message repeats one.
 """
@@ -26,6 +27,8 @@ from quorate.errors import SettingsError
 from quorate.node.security.secret_files import check_file, signature_of
 from quorate.node.settings.text_file import read_text
 from quorate.protocol.sasl import Secrets, secrets_of
+
+SETTLED_POLLS = 5
 
 _SETTING = "--sasl-users"
 _IS_JAAS = re.compile(r"^[ \t]*+[\w.-]++\s*+\{", re.MULTILINE)
@@ -49,6 +52,8 @@ class UsersFile:
         self._path = Path(path)
         self._seen = signature_of(self._path)
         self._users = _load(self._path)
+        self._missing: set[str] = set()
+        self._polls_left = 0
 
     def __str__(self) -> str:
         return str(self._path)
@@ -58,20 +63,36 @@ class UsersFile:
 
     def become(self, other: UsersFile) -> None:
         """Adopt the path and users of a freshly read file."""
-        self._path, self._seen, self._users = other._path, other._seen, other._users
+        self._path, self._seen = other._path, other._seen
+        self._adopt(other._users)
+
+    def _adopt(self, users: dict[str, Secrets]) -> None:
+        self._missing = (self._missing | self._users.keys()) - users.keys()
+        self._users, self._polls_left = users, SETTLED_POLLS
         events.USERS_LOADED.log(file=self._path, count=len(self._users))
 
     def find(self, user: str) -> Secrets | None:
         """Return the user's password hashes, or None; reload the file first if it changed."""
+        self._refresh()
+        return self._users.get(user)
+
+    def poll(self) -> tuple[str, ...]:
+        """Reload the file if it changed; return each removed user once."""
+        self._refresh()
+        if self._polls_left:
+            self._polls_left -= 1
+            return ()
+        removed, self._missing = self._missing, set()
+        return tuple(sorted(removed))
+
+    def _refresh(self) -> None:
         seen = signature_of(self._path)
         if seen != self._seen:
-            self._seen = seen
+            self._seen, self._polls_left = seen, SETTLED_POLLS
             try:
-                self._users = _load(self._path)
-                events.USERS_LOADED.log(file=self._path, count=len(self._users))
+                self._adopt(_load(self._path))
             except SettingsError as error:
                 events.USERS_UNUSABLE.log(error=error)
-        return self._users.get(user)
 
 
 def _load(path: Path) -> dict[str, Secrets]:

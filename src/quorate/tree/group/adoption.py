@@ -18,8 +18,6 @@ Invariants:
 
 from __future__ import annotations
 
-from hashlib import sha256
-
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import Presence
 from quorate.protocol.handshake import PASSWORD_BYTES
@@ -28,6 +26,7 @@ from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
 from quorate.tree.acl import READ
+from quorate.tree.dismissals import dismiss, key_of
 from quorate.tree.group.group import Group
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
@@ -56,19 +55,14 @@ def dismiss_owners(state: State, group: Group) -> None:
         return
     for session in state.sessions.values():
         if not routes(session) and any(shard.has(path) for path in session.ephemerals):
-            if not group.parking.is_ending(session.session_id):
-                group.parking.drop(session.session_id)
-            group.moves.dismissed.append(session.owner)
-            state.touch_session(session)
-            session.standing, session.owner = ADOPTED, Owner(0, 0, 0)
-            session.password = _hash_of(session.password)
+            group.moves.dismissed.append(dismiss(state, session, ADOPTED))
             group.released.append(session)
             group.adopted = None
 
 
 def export_owner(session: Session) -> bytes:
     """What the target must know of the owner of an ephemeral znode."""
-    key = session.password if session.standing >= STAGED else _hash_of(session.password)
+    key = session.password if session.standing >= STAGED else key_of(session.password)
     texts = [text.encode() for identity in session.identities for text in identity]
     return encode_buffer(key) + INT.pack(session.timeout_ms) + encode_strings(texts)
 
@@ -117,10 +111,6 @@ def release_owners(state: State, group: Group, move: int) -> None:
             group.released.append(session)
 
 
-def _hash_of(password: bytes) -> bytes:
-    return sha256(b"quorate adoption\0" + password).digest()[:PASSWORD_BYTES]
-
-
 def _index(state: State, group: Group) -> dict[bytes, list[int]]:
     index = group.adopted
     if index is None:
@@ -147,7 +137,7 @@ def claim(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if passwords and map_version < group.shards.version:
         raise Refused(ErrorCode.CONFLICT)
-    keys = [_hash_of(password) for password in dict.fromkeys(passwords)]
+    keys = [key_of(password) for password in dict.fromkeys(passwords)]
     formers = [
         former
         for key in keys
