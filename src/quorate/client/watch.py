@@ -36,6 +36,7 @@ class Watch:
 
         Raises:
             TimedOut: none came within ``timeout_ms``; the watch goes on.
+            NoAuth: the client has no grant for the path, or has lost it.
             ClientClosed: the watch or its client is closed.
         """
         due_ms = self._engine.due(timeout_ms)
@@ -66,6 +67,13 @@ class Watch:
             except BaseException:
                 self._is_open = False  # otherwise iteration would end silently
                 raise
+        inbox = self._inbox
+        if inbox.may_be_revoked and not (inbox.items or inbox.is_over):
+            # A node restores any watch, but refuses a new one without a grant.
+            trial = WatchInbox(inbox.wire_path, inbox.prefix_size, recursive=inbox.recursive)
+            await self._engine.watch(trial, self.path, due_ms)
+            self._engine.forget(trial)
+            inbox.may_be_revoked = False
 
     async def close(self) -> None:
         """Stop watching. Garbage collection of the iterator does the same."""

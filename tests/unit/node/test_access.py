@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import SettingsError
-from quorate.node.security.sasl_users import UsersFile, read_users
+from quorate.node.security.sasl_users import SETTLED_POLLS, UsersFile, read_users
 from quorate.node.settings.node_settings import describe
 from quorate.node.settings.sources import load_settings
 from quorate.protocol.sasl import secrets_of
@@ -140,3 +140,19 @@ def test_settings_that_would_keep_everybody_out_are_refused(
     """What nobody could prove here cannot be required."""
     with pytest.raises(SettingsError, match=message):
         load_settings(FLAGS | flags, {})
+
+
+def test_a_user_is_removed_only_by_a_file_that_has_settled(tmp_path):
+    """A file that is half written, empty or has another password removes nobody."""
+    path = tmp_path / "users"
+    path.touch(0o600)
+    path.write_text("ann:1\nbob:2\n")
+    users = UsersFile(path)
+
+    def removed_by(text, polls=3 * SETTLED_POLLS):
+        path.write_text(text)
+        return [user for _ in range(polls) for user in users.poll()]
+
+    assert removed_by("") == removed_by("ann:1\n", SETTLED_POLLS) == []
+    assert removed_by("ann:1\nbob:other\n") == []
+    assert removed_by("ann:1\n") == ["bob"]

@@ -8,9 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate.client.core.access import set_policy
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
 from quorate.protocol import zookeeper_client as zk
+from quorate.protocol.access import Policy
 from quorate.protocol.extensions import OWN_SUPERVISOR
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.sasl import secrets_of
@@ -20,6 +22,7 @@ from quorate.recording.checkpoint import Source
 from quorate.recording.credentials import CredentialFilter, without_credentials
 from quorate.recording.recorded_server import RecordedServer
 from quorate.recording.replay import Diverged, Player, Step
+from quorate.service.controls import UsersRemoved
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.sasl_client import SaslClient
@@ -184,3 +187,27 @@ def test_tape_is_bounded():
     for _ in range(tape.BUFFER_BYTES_MAX // len(chunk) + 2):
         full.add(tape.CLIENT, 1, 0, chunk)
     assert (full.is_on, full.take()) == (False, b"")
+
+
+@pytest.mark.long
+def test_users_that_come_and_go_replay():
+    """A stored user and one of the file log in, and the removal closes their connection."""
+    node = Recorded(superusers=(("sasl", "bob"),))
+
+    def log_in(user, password):
+        challenge = node.send(zk.Part(OpCode.SASL, encode_buffer(b"")).frame(1))
+        response = SaslClient(user, password).respond(challenge)
+        assert b"rspauth" in node.send(zk.Part(OpCode.SASL, encode_buffer(response)).frame(2))
+
+    for now_ms in range(3_000, 9_000, 1_000):  # until the feature level has risen
+        node.server.tick(now_ms, now_ms)
+        node.settle()
+    node.send(HANDSHAKE)
+    log_in(b"bob", b"sesame")
+    request = set_policy(Policy(1, True, {"ann": [secrets_of("ann", "hers")]}, [], {}), 0)
+    node.send(zk.Part(request.opcode, request.body).frame(3))
+    log_in(b"ann", b"hers")
+    node.server.control(UsersRemoved(("bob",)))
+    node.settle()
+    for first in (0, -2):
+        assert not play(node.parts[first:]).server.service.connections.clients

@@ -153,7 +153,7 @@ class Cluster:
         self.clients = []
         self.log = deque()
         self.barriers = []
-        self.index = 0
+        self.index = self.level = 0
         self.numbers = 0
 
     def start(self, node, incarnation=1):
@@ -199,7 +199,15 @@ class Cluster:
                 service.state_machine.apply(
                     payload,
                     ApplyContext(
-                        self.index, self.wall_ms, origin, 1, self.index, local, 0, self.wall_ms
+                        self.index,
+                        self.wall_ms,
+                        origin,
+                        1,
+                        self.index,
+                        local,
+                        0,
+                        self.wall_ms,
+                        level=self.level,
                     ),
                 )
 

@@ -8,6 +8,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.service.batch import (
     AddIdentities,
     Attach,
+    Dismiss,
     Expire,
     Frames,
     Open,
@@ -33,6 +34,7 @@ RUNS = st.lists(
         st.lists(st.builds(SilentSession, SESSION, U32, U64, U64), max_size=4).map(tuple),
         U64,
     )
+    | st.builds(Dismiss, U64, st.lists(SESSION, max_size=4).map(tuple))
     | st.builds(Reap, st.lists(st.binary(max_size=9), max_size=4).map(tuple)),
     max_size=6,
 )

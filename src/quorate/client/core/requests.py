@@ -361,14 +361,14 @@ def exists(wire_path: bytes, path: str) -> Request[Stat]:
 
 
 class WatchProbe(Request[Any]):
-    """An ``exists`` whose value is the reply's zxid and the Stat, which is None if it failed."""
+    """An ``exists`` whose value is the reply's zxid, its error code, and the Stat or None."""
 
     def __init__(self, wire_path: bytes) -> None:
         super().__init__("exists", "", wire.get(OpCode.EXISTS, wire_path), _stat)
 
     def read(self, code: int, frame: bytes) -> tuple[Any, QuorateError | None]:
         """Decode the reply; no error code counts as a failure."""
-        return (REPLY_HEADER.unpack_from(frame)[2], super().read(code, frame)[0]), None
+        return (REPLY_HEADER.unpack_from(frame)[2], code, super().read(code, frame)[0]), None
 
 
 def children(wire_path: bytes, path: str) -> Request[list[str]]:

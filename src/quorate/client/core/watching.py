@@ -23,7 +23,7 @@ from quorate.client.core.requests import Request, WatchProbe, internal, set_watc
 from quorate.client.values import Event, EventKind, Stat
 from quorate.errors import QuorateError
 from quorate.protocol.jute import LONG, encode_strings
-from quorate.protocol.zookeeper import EventType
+from quorate.protocol.zookeeper import ErrorCode, EventType
 
 T = TypeVar("T")
 
@@ -67,18 +67,30 @@ class WatchInbox(Inbox[Event]):
 
     Attributes:
         is_armed: the service has confirmed the watch.
+        may_be_revoked: a probe was refused, for the znode's ACL or for lack of a grant.
         unchecked_zxid: events after it may be lost, and no probe has been answered yet.
     """
 
-    __slots__ = ("is_armed", "prefix_size", "recursive", "unchecked_zxid", "wire_path")
+    __slots__ = (
+        "is_armed",
+        "may_be_revoked",
+        "prefix_size",
+        "recursive",
+        "unchecked_zxid",
+        "wire_path",
+    )
 
     def __init__(self, wire_path: bytes, prefix_size: int, *, recursive: bool) -> None:
         super().__init__()
         self.wire_path = wire_path
         self.prefix_size = prefix_size
         self.recursive = recursive
-        self.is_armed = False
+        self.is_armed = self.may_be_revoked = False
         self.unchecked_zxid: int | None = None
+
+    def note_refusal(self) -> None:
+        """Have the iterator ask whether it may still watch."""
+        self.may_be_revoked = True
 
     def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
         """Append an event; on overflow, replace all events with one ``MISSED``."""
@@ -196,12 +208,17 @@ class Watching:
                 yield internal(WatchProbe(inbox.wire_path), on_answer)
 
     def _on_probe(
-        self, inbox: WatchInbox, since_zxid: int, answer: tuple[int, Stat | None] | QuorateError
+        self,
+        inbox: WatchInbox,
+        since_zxid: int,
+        answer: tuple[int, int, Stat | None] | QuorateError,
     ) -> None:
-        zxid, stat = (0, None) if isinstance(answer, QuorateError) else answer
+        zxid, code, stat = (0, 0, None) if isinstance(answer, QuorateError) else answer
         inbox.unchecked_zxid = None
         if zxid == since_zxid or inbox.is_over:  # no write at all, or no reader
             return
+        if code == ErrorCode.NO_AUTH:
+            inbox.note_refusal()
         if inbox.recursive or stat is None or max(stat.czxid, stat.mzxid, stat.pzxid) > since_zxid:
             self.miss(inbox)
 

@@ -36,6 +36,10 @@ class GroupInbox(WatchInbox):
         super().__init__(whole.wire_path, whole.prefix_size, recursive=whole.recursive)
         self.whole, self.core, self._sessions = whole, core, sessions
 
+    def note_refusal(self) -> None:
+        """Pass it on."""
+        self.whole.note_refusal()
+
     def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
         """Pass an event on, unless it is another group's to report."""
         if kind is EventKind.MISSED or self.reports(kind, wire_path):
