@@ -18,6 +18,7 @@ from hashlib import sha256
 from typing import Final
 
 from quorate.protocol.access import Grant, Policy
+from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.tree.acl import DELETE, is_named
 from quorate.tree.logins import OWED, OWES_SASL, PASSWORD, notes_of, user_of
@@ -64,6 +65,7 @@ def _is_revoked(state: State, session: Session, revoked: list[Grant]) -> bool:
     return any(
         lost.permits(parent_of(path), DELETE) and not _may_own(state, session, path)
         for path in session.ephemerals
+        if not is_hold(path)  # a cache moves to the lock that the new grants name
     )
 
 

@@ -76,6 +76,19 @@ def test_a_revoked_holder_waiter_and_watcher_are_told(groups):
     cluster.run(program)
 
 
+@in_virtual_time(**WITH_OPERATOR)
+async def test_a_cache_costs_no_session_when_its_lock_moves(cluster):
+    """Its hold lies outside its grants for a moment, after ``enable`` and a narrower grant."""
+    async with cluster.connect(auth=login("a"), session_timeout_ms=4_000) as a:
+        await a.create("/a/x/value", b"1", make_parents=True)
+        async with a.lock("/a/x/l") as hold, a.cache("/a/x/value") as cache:
+            for top in ("/a", "/a/x"):
+                await cache.get()
+                await set_policy(cluster, is_enabled=True, grants=[grant(top, "a")])
+                await asyncio.sleep(10)
+                assert hold.is_sure
+
+
 NAMES = ("ann", "bob", "eve")
 
 
@@ -89,9 +102,9 @@ def ends_sessions_at_once(patches):
     patches.put(Departures, "let_go", end)
 
 
-async def contend(cluster):
+async def contend(cluster, seed=0):
     """Three users take turns at a lock, while its holders leave in every way, and under faults."""
-    rng, holds = random.Random(cluster.world.rng("test").random()), []
+    rng, holds = random.Random(seed), []
     everybody = {
         "users": users(**dict.fromkeys(NAMES, "old new")),
         "grants": [Grant(b"/a", "sasl", name, ALL) for name in NAMES],
@@ -158,7 +171,7 @@ async def contend(cluster):
 def test_leaving_never_gives_two_holders(seed, groups):
     """Nor does it block the others."""
     cluster = SimulatedCluster(nodes=3, groups=groups, seed=seed, **WITH_OPERATOR)
-    cluster.run(lambda: contend(cluster), 300)
+    cluster.run(lambda: contend(cluster, seed), 300)
 
 
 @pytest.mark.long
