@@ -244,6 +244,14 @@ groups:
           summary: "{{ $labels.cluster }} refuses writes that add data, or is about to"
           action: Delete data, which still works, or give every node more memory and raise data_max.
 
+      - alert: QuorateQuotaNearLimit
+        expr: max by (cluster) (quorate_quota_fullest_ratio) > 0.9
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: A quota of {{ $labels.cluster }} is at {{ $value | humanizePercentage }} of its limit
+          action: Find it with quorate access show. Have its team delete data, or raise the quota.
+
       - alert: QuorateRestarts
         expr: changes(process_start_time_seconds{job="quorate"}[30m]) > 2
         labels: {severity: ticket}

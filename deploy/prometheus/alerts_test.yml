@@ -212,6 +212,8 @@ tests:
       - {series: 'quorate_data_bytes{cluster="roomy",instance="a"}', values: '70x30'}
       - {series: 'quorate_data_max_bytes{cluster="roomy",instance="a"}', values: '100x30'}
       - {series: 'quorate_links_outliving_certificates{cluster="roomy",instance="a"}', values: '0x30'}
+      - {series: 'quorate_quota_fullest_ratio{cluster="roomy",instance="a"}', values: '0.8x30'}
+      - {series: 'quorate_quota_fullest_ratio{cluster="near",instance="b"}', values: '0.95x30'}
       - {series: 'quorate_data_bytes{cluster="near",instance="b"}', values: '85x30'}
       - {series: 'quorate_data_max_bytes{cluster="near",instance="b"}', values: '100x30'}
       - {series: 'quorate_data_bytes{cluster="full",instance="c"}', values: '99x30'}
@@ -224,6 +226,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateDataNearCap",cluster="near"}', value: 1}
           - {labels: '{alertname="QuorateDataNearCap",cluster="full"}', value: 1}
+          - {labels: '{alertname="QuorateQuotaNearLimit",cluster="near"}', value: 1}
           - {labels: '{alertname="QuorateDataAtCap",cluster="full"}', value: 1}
           - {labels: '{alertname="QuorateLinkOutlivesCertificate",cluster="expired"}', value: 1}
 

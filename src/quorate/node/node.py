@@ -379,9 +379,9 @@ class Node:
             "write_stages": write_stages(self._measures),
         }
 
-    def metrics(self) -> str:
+    def metrics(self, *, shows_paths: bool = False) -> str:
         """Render the current metrics for Prometheus."""
-        settings = self._settings
+        settings, state = self._settings, self._server.service.tree.state
         sources = MetricSources(
             status=self.status(),
             store=self._store.statistics(),
@@ -393,6 +393,9 @@ class Node:
             backup_seconds=self._backups.saved_seconds,
             dns_queries=self._dns.results if self._dns is not None else {},
             is_started_under_repair=self._damage is not None,
+            quotas=state.gate.policy.quotas,
+            usage=state.usage(),
+            shows_paths=shows_paths,
         )
         return render(METRICS, sources)
 
@@ -489,6 +492,7 @@ class Node:
             gate.warn_if_open()
             pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster, gate)
             pages.has_teams = lambda: self._server.service.tree.state.is_gated
+            pages.metrics_with_paths = lambda: self.metrics(shows_paths=True)
             pages.more["/snapshot"] = self._backups.answer
             add_zookeeper_pages(
                 pages,

@@ -71,6 +71,7 @@ class Instance:
 
     Attributes:
         counted: the size that quotas are charged: the encoded size at the last ``recount``.
+        size_bound: after a command, at least the encoded size; nodes may differ.
         clock_offset_ms: its ``monotonic_ms()`` less the log's time. Each group has its own time,
             so a move changes this.
         is_lost: the live object could not be saved or rebuilt, so this copy is wrong.
@@ -97,7 +98,7 @@ class Instance:
         self.refused_bytes = self.steps = self.creation_steps = self.clock_offset_ms = 0
         self._it: Any = None
         self._tracker: Any = None
-        self._size_bound = self._replay_steps_left = 0
+        self.size_bound = self._replay_steps_left = 0
         self._plain_data: bytes | None = None
         self._conversion: tuple[bytes, Instance | str] | None = None  # cached by ``active.since``
 
@@ -170,6 +171,11 @@ class Instance:
         base = self.base()
         self.counted, self._needed_full_save = len(base), self._needs_full_save
         return base
+
+    def has_outgrown(self, slack_bytes: int) -> bool:
+        """Whether a command has left it larger than ``counted`` and this; equal on all nodes."""
+        size_max = self.counted + slack_bytes
+        return self.size_bound > size_max and len(self.base()) > size_max
 
     def record(self) -> bytes:
         """Serialize all replicated state of this object, for snapshots and audits."""
@@ -319,7 +325,7 @@ class Instance:
             self._needs_full_save = tracker.needs_full_save
         kind, _, _, shape, version, _, _ = self.history
         self.history = History(kind, base, [], shape, version)
-        self._tracker, self._size_bound = tracker, len(base)
+        self._tracker, self.size_bound = tracker, len(base)
         self._replay_steps_left = _CALLS_MIN * CALL_STEPS + len(base)  # bounds a rebuild
 
     # ---- calls ---------------------------------------------------------------------------------
@@ -439,11 +445,11 @@ class Instance:
             free = added
         self.steps += self.counted * added // free // BYTES_PER_STEP
         growth = -1 if meter.is_opaque else self._tracker.growth(meter.touched)
-        if growth < 0 or self._size_bound + growth > size_max:
+        if growth < 0 or self.size_bound + growth > size_max:
             self._tracker.invalidate()  # the tracker has seen a change that may be undone
             return self._save(size_max)
         self.history.calls.append(call)
-        self._size_bound += growth
+        self.size_bound += growth
         self._replay_steps_left -= self.steps
         if self._replay_steps_left < 0:
             self.base()
@@ -452,7 +458,7 @@ class Instance:
     def _save(self, size_max: int) -> str:
         layout = self._layout
         try:
-            base, tracker = layout.save(self._it, max(STATE_BYTES_MAX, self._size_bound))
+            base, tracker = layout.save(self._it, max(STATE_BYTES_MAX, self.size_bound))
         except Unfit as error:
             self.refused_bytes = error.size_bytes and STATE_BYTES_MAX + 1
             return TOO_LARGE if error.size_bytes else str(error)

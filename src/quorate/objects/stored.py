@@ -58,6 +58,13 @@ class StoredInstance(Instance):
             self.history = history._replace(saved=saved, saved_at=len(history.calls))
         return self.history.saved
 
+    def has_outgrown(self, slack_bytes: int) -> bool:
+        """Saving is slow here, so the size of the changes stands for the growth."""
+        changes, step = self.history.calls, slack_bytes + 1
+        if not changes:
+            return len(self.history.base) > self.counted + slack_bytes
+        return sum(map(len, changes)) % step < len(changes[-1])
+
     def record(self) -> bytes:
         """Serialize all replicated state of this object, for snapshots and audits."""
         present, history = self.base(), self.history

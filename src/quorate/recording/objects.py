@@ -33,7 +33,7 @@ TRANSIENT: Final[dict[type, Callable[[], Fields]]] = {
 
 IGNORED: Final[dict[type, Container[object]]] = {
     **{kind: empty() for kind, empty in TRANSIENT.items()},
-    Instance: {*TRANSIENT[Instance](), "history", "_size_bound", "_replay_steps_left"},
+    Instance: {*TRANSIENT[Instance](), "history", "size_bound", "_replay_steps_left"},
     StoredInstance: {*TRANSIENT[StoredInstance](), "history"},
 }
 """Not compared. When an object is saved is each process's own affair; see ``differing_object``."""

@@ -15,6 +15,9 @@ is no room for that (``parking_room.py``). That may last, so other clients' writ
 Requests are parsed only if the bytes on their way could matter for the space that is left, or while
 writes are parked.
 
+A write without a grant adds nothing, so its answer is NO_AUTH whatever exists. Behind a login, it
+waits for that, or it could pass the cap uncounted.
+
 After a restore, the ephemeral znodes of ZooKeeper clients wait here too (``restore_gap.py``).
 
 Invariants:
@@ -33,10 +36,11 @@ from quorate.protocol.integers import int32_at
 from quorate.replication.log_state import LEVEL_WITH_REFUSALS
 from quorate.service.client import Client, RequestHandler
 from quorate.service.group_client import GroupClient
-from quorate.service.growth import WHOLE_RESERVE, Growth, growth_of, takes_hold
+from quorate.service.growth import Growth, growth_of, takes_hold
 from quorate.service.parking_room import ParkingRoom, is_commit_step
 from quorate.tree import unaudited
 from quorate.tree.once import over_cap_form
+from quorate.tree.reserve import WHOLE_RESERVE, reserve_of
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 
@@ -47,8 +51,6 @@ GROWTH_FACTOR: Final = 16
 
 UNCHECKED_PARTS: Final = 4
 """Unchecked writes may fill a quarter of what is left, and less than this node's share."""
-
-RESERVE_DIVISOR: Final = 16
 
 LOCKED_RETRY_MS: Final = 250
 """How often writes that wait for locks are parsed again, while there are any locks."""
@@ -99,7 +101,8 @@ class DataCap:
             client.take_in(FrameKind.UNDECIDED, run, handler)
             return
         self._forget_applied(max(in_log_bytes, client.outstanding_bytes))
-        for kind, frames in self.split(run, client.session):
+        may_log_in = bool(client.held) or self._may_log_in(client)
+        for kind, frames in self.split(run, client.session, may_log_in=may_log_in):
             if kind is FrameKind.UNDECIDED:
                 self.waiting[client.number] = client
             client.take_in(kind, frames, handler)
@@ -121,7 +124,7 @@ class DataCap:
             held = client.held
             while held and held[0][0] is FrameKind.UNDECIDED and not _is_behind_read(client):
                 run = held[0][1]
-                runs = self.split(run, client.session)
+                runs = self.split(run, client.session, may_log_in=self._may_log_in(client))
                 if runs[0][0] is FrameKind.UNDECIDED:
                     if self._is_locked_out:
                         self._retry_ms[client.number] = handler.now_ms + LOCKED_RETRY_MS
@@ -136,6 +139,12 @@ class DataCap:
                 del self.waiting[client.number]
         self._set_checks_all()
 
+    def _may_log_in(self, client: Client) -> bool:
+        """Whether a request on its way may yet give grants to this client."""
+        if not self._state.is_gated:
+            return False
+        return client.session is None or any(it[1] is FrameKind.AUTH for it in client.pending)
+
     def _set_checks_all(self) -> None:
         has_parked = not (self._room is None or self._room.is_empty)
         self.checks_all = self._is_draining or has_parked or self._state.withholds
@@ -148,7 +157,7 @@ class DataCap:
             self._growth_bytes -= growth_bytes
         self._unchecked_bytes = max(0, unapplied_bytes - self._request_bytes)
 
-    def split(self, run: bytes, session: Session | None) -> FrameList:
+    def split(self, run: bytes, session: Session | None, *, may_log_in: bool = False) -> FrameList:
         """Split writes into ``WRITES`` for the log, ``NO_SPACE``, and an ``UNDECIDED`` rest."""
         runs: FrameList = []
         logged: list[bytes] = []
@@ -165,6 +174,9 @@ class DataCap:
                 self._is_locked_out = True
                 break
             growth = growth_of(self._state, session, frame)
+            if growth.lacks_grant and may_log_in:
+                self._is_locked_out = True
+                break
             excess_bytes = self._excess_bytes(growth, parked_bytes)
             passing_bytes = self._growth_bytes + self._state.guessed_bytes
             if excess_bytes <= 0:
@@ -217,7 +229,7 @@ class DataCap:
         percent = growth.reserve_percent
         if growth.freed_bytes >= added_bytes:
             percent = max(percent, WHOLE_RESERVE)
-        reserve_bytes = self.bytes_max // RESERVE_DIVISOR // WHOLE_RESERVE * percent
+        reserve_bytes = reserve_of(self.bytes_max, percent)
         expected_bytes = self._state.size_bytes + self._growth_bytes + parked_bytes + added_bytes
         return expected_bytes - self.bytes_max - reserve_bytes
 

@@ -12,17 +12,18 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.objects.wire import FORGET, REQUEST_HEAD, WITHDRAW
-from quorate.protocol import job_record
 from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_move
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree import merging
-from quorate.tree.acl import Acl, Entry, read_acl
+from quorate.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, read_acl
 from quorate.tree.footprint import (
     OBJECT_FACTOR,
+    SEQUENCE_BYTES,
     acl_bytes,
     data_factor,
+    entries_bytes,
     footprint_bytes,
     plain_bytes,
 )
@@ -30,53 +31,43 @@ from quorate.tree.group.group import is_supervisor
 from quorate.tree.multi import (
     CREATES,
     WITH_PARTS,
+    Check,
     Create,
     Delete,
     Part,
     SetAcl,
     SetData,
+    Unchanged,
     read_create,
     read_parts,
+)
+from quorate.tree.paths import parent_of
+from quorate.tree.reserve import (
+    ACL_RESERVE,
+    DRAINING,
+    HALF_RESERVE,
+    JOB_RESERVE,
+    NO_RESERVE,
+    WHOLE_RESERVE,
+    function_of,
+    share_of_create,
+    share_of_set,
 )
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.writes import is_withheld
-from quorate.tree.znode import ObjectZnode, Znode, data_size_of
+from quorate.tree.znode import Znode, data_size_of
 
-LOCK_DATA_BYTES_MAX: Final = 1 << 10
-"""A transient znode with more data is not taken for a part of a lock."""
 SHORT_CALL_BYTES_MAX: Final = 128
 
 STAGED_FACTOR: Final = 2
 """What a byte of a move's slice adds, at most about."""
 
-NO_RESERVE: Final = 0
-HALF_RESERVE: Final = 50
-WHOLE_RESERVE: Final = 100
-JOB_RESERVE: Final = 150
-"""A job that holds its lock can record its runs, also when other locks have used their reserve."""
-
-DRAINING: Final = frozenset(
-    {
-        "quorate.objects.shipped.key_value.KeyValue.delete",
-        "quorate.objects.shipped.priority_lock.PriorityLock.acquire",
-        "quorate.objects.shipped.priority_lock.PriorityLock.release",
-        "quorate.objects.shipped.queue.Queue.ack",
-        "quorate.objects.shipped.queue.Queue.retry",
-        "quorate.objects.shipped.queue.Queue.take",
-        "quorate.objects.shipped.semaphore.Semaphore.release",
-        "quorate.objects.shipped.semaphore.Semaphore.renew",
-    }
-)
-"""Commands that add nothing to their objects, and that consumers need to empty them."""
-
 _OPCODE_AT: Final = 8
-_JOB_RECORD: Final = f"/{job_record.NAME}".encode()
 _MACHINES: Final = b"/zookeeper/machines/"
 _TRANSIENT_MODES: Final = (1, 3, 4, RECIPE_MODE)  # ephemeral, also sequential; containers
 _EPHEMERAL_MODES: Final = (1, 3)
 _SEQUENTIAL_MODES: Final = (2, 3, 6)
-_SEQUENCE_BYTES: Final = 10
 _NO_ARGUMENTS: Final = (b"", b"\x80", b"\x90", b"\xdf\0\0\0\0")  # in msgpack
 
 
@@ -87,11 +78,13 @@ class Growth:
         added_bytes: by its parts that grow.
         freed_bytes: by its parts that shrink.
         reserve_percent: how much of the reserve above the cap it may use.
+        lacks_grant: the session may not do it, as far as its logins have been applied.
     """
 
     def __init__(self) -> None:
         self.added_bytes = self.freed_bytes = 0
         self.reserve_percent = JOB_RESERVE
+        self.lacks_grant = False
 
     def count(self, change_bytes: int, reserve_percent: int = NO_RESERVE) -> None:
         """Add one part of the request."""
@@ -111,7 +104,9 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
             serial, _first, opcode = reader.int64(), reader.int64(), reader.int32()
             if _is_repeated(session, serial):  # a refusal would deny what has happened
                 return growth
-        if opcode == OpCode.CALL:
+        if state.is_gated and not _has_grant(state, session, opcode, Reader(frame, reader.at)):
+            growth.lacks_grant = True
+        elif opcode == OpCode.CALL:
             _count_call(growth, state, reader.string(), frame, reader.at)
         elif opcode == OpCode.EXCHANGE:
             growth.count(merging.growth_bytes(state, reader))
@@ -137,6 +132,27 @@ def takes_hold(frame: bytes) -> bool:
     return any(part.flags in _EPHEMERAL_MODES and is_withheld(part.path) for part in creates)
 
 
+def _has_grant(state: State, session: Session | None, opcode: int, reader: Reader) -> bool:
+    """False only if the gate will refuse the write; it looks at no znode."""
+    rights = state.gate.public if session is None else state.gate.rights_of(session)
+    if rights.is_unlimited or opcode == OpCode.STAGE:
+        return rights.is_unlimited
+    if opcode in (OpCode.CALL, OpCode.EXCHANGE):
+        return rights.permits(reader.string(), WRITE)
+    for part in _read_parts(reader, opcode):
+        if isinstance(part, (Create, Delete)):
+            path, needed = parent_of(part.path), CREATE | DELETE
+        elif isinstance(part, (SetData, SetAcl)):
+            path, needed = part.path, WRITE | ADMIN
+        elif isinstance(part, (Check, Unchanged)):
+            path, needed = part.path, READ
+        else:
+            continue
+        if not rights.permits(path, needed):
+            return False
+    return True
+
+
 def _is_repeated(session: Session | None, serial: int) -> bool:
     results = session.results if session is not None else None
     if results is None:
@@ -158,6 +174,7 @@ def _read_parts(reader: Reader, opcode: int) -> list[Part]:
 
 def _count_parts(growth: Growth, state: State, session: Session | None, parts: list[Part]) -> None:
     sizes: dict[bytes, int] = {}  # as the earlier parts leave them
+    identities = () if session is None else session.identities
     for part in [part for part in parts if not _is_machines_record(session, part.path)]:
         path = part.path
         znode = state.znodes.get(path)
@@ -166,10 +183,10 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
         if isinstance(part, Create):
             size = len(part.data or b"")
             if part.flags in _SEQUENTIAL_MODES:
-                path, before = path + bytes(_SEQUENCE_BYTES), 0
-            if part.flags in _TRANSIENT_MODES and size <= LOCK_DATA_BYTES_MAX:
-                reserve_percent = WHOLE_RESERVE
-            after = plain_bytes(len(path), size) + _entries_bytes(part.acl, session)
+                path, before = path + bytes(SEQUENCE_BYTES), 0
+            is_transient = part.flags in _TRANSIENT_MODES
+            reserve_percent = share_of_create(path, size, is_transient=is_transient)
+            after = plain_bytes(len(path), size) + entries_bytes(part.acl, identities)
         elif isinstance(part, SetData):
             size = len(part.data or b"")
             if znode is None:  # its create may be on the way
@@ -177,14 +194,13 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
                 before = before or plain_bytes(len(path), 0)
             else:
                 after = present + data_factor(znode) * (size - data_size_of(znode))
-                if path.endswith(_JOB_RECORD) and size <= job_record.SIZE_MAX:
-                    reserve_percent = JOB_RESERVE
+                reserve_percent = share_of_set(path, size)
         elif isinstance(part, Delete):
             after = 0
         elif isinstance(part, SetAcl):
             replaced = acl_bytes(znode.acl) if isinstance(znode, Znode) else 0
-            after = before + _entries_bytes(part.acl, session) - replaced
-            reserve_percent = WHOLE_RESERVE  # to shut out the client that fills the tree
+            after = before + entries_bytes(part.acl, identities) - replaced
+            reserve_percent = ACL_RESERVE
         else:
             continue
         sizes[path] = after
@@ -198,24 +214,6 @@ def _is_machines_record(session: Session | None, path: bytes) -> bool:
     return is_supervisor(session)
 
 
-def _entries_bytes(acl: Acl | tuple[Entry, ...] | None, session: Session | None) -> int:
-    if isinstance(acl, Acl):
-        return acl_bytes(acl)
-    if not acl:
-        return 0
-    return acl_bytes(Acl(acl)) + _expansion_bytes(
-        len([e for e in acl if e.scheme == "auth"]), session
-    )
-
-
-def _expansion_bytes(auth_entries: int, session: Session | None) -> int:
-    """Apply replaces each ``auth`` entry by one for each identity of the session."""
-    if not auth_entries or session is None or not session.identities:
-        return 0
-    entries = tuple([Entry(0, scheme, name) for scheme, name in session.identities])
-    return auth_entries * acl_bytes(Acl(entries))
-
-
 def _count_call(growth: Growth, state: State, path: bytes, frame: bytes, at: int) -> None:
     """Only running a command shows what it does, so its arguments stand for its growth.
 
@@ -227,7 +225,7 @@ def _count_call(growth: Growth, state: State, path: bytes, frame: bytes, at: int
         return
     method, _, arguments = asked.partition(b" ")
     znode = state.objects.get(path)
-    if znode is not None and _is_draining(znode, method):
+    if znode is not None and function_of(znode, method) in DRAINING:
         return
     size = OBJECT_FACTOR * len(arguments) + 1
     if znode is None:
@@ -236,12 +234,3 @@ def _count_call(growth: Growth, state: State, path: bytes, frame: bytes, at: int
         growth.count(size, WHOLE_RESERVE)
     else:
         growth.count(size, HALF_RESERVE if len(arguments) <= SHORT_CALL_BYTES_MAX else NO_RESERVE)
-
-
-def _is_draining(znode: ObjectZnode, name: bytes) -> bool:
-    """By the function, since a user's class may have the same names, or inherit the method."""
-    kind = znode.instance.active.kind
-    method = kind.interface.methods.get(name.decode(errors="replace")) if kind else None
-    if method is None:
-        return False
-    return f"{method.function.__module__}.{method.function.__qualname__}" in DRAINING

@@ -26,6 +26,7 @@ from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.tree import cache_locks
 from quorate.tree.acl import READ, Entry, is_valid_entry
 from quorate.tree.dismissals import change_policy
+from quorate.tree.group import quota_holds
 from quorate.tree.logins import uses_old_password, without_notes
 from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
@@ -88,6 +89,7 @@ def apply_set_access(
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     else:
         change_policy(state, policy)
+        quota_holds.hold_all(state)
     return encode_reply(xid, txn.zxid, 0) if with_reply else b""
 
 

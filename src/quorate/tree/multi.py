@@ -224,8 +224,7 @@ class _UndoSetData(NamedTuple):
         znode = state.find(self.path)
         assert znode is not None
         state.touch(self.path, znode)
-        if state.quotas is not None:
-            state.quotas.replace(state, self.path, znode, self.data, is_undo=True)
+        state.count_data(self.path, znode, self.data, is_checked=False)
         state.give_data(znode, self.data)
         znode.mzxid, znode.mtime = self.mzxid, self.mtime
         znode.since_ms, znode.version = self.since_ms, self.version
@@ -244,7 +243,7 @@ class _UndoSetAcl(NamedTuple):
     def undo(self, state: State) -> None:
         znode = state.find(self.path)
         assert znode is not None
-        state.give_acl(znode, self.acl)
+        state.give_acl(self.path, znode, self.acl)
         znode.aversion = self.aversion
 
 
@@ -283,7 +282,14 @@ def apply_multi(
         raise
     except Refused as refused:
         _undo_all(state, undo_log)
-        return False, _encode_failure(len(results), refused.code, len(parts))
+        failure = _encode_failure(len(results), refused.code, len(parts))
+        if refused.code != ErrorCode.QUOTA_EXCEEDED:
+            return False, failure
+        undo_log = []
+        deferred = txn.watches = DeferredWatches(watches)
+        results = _apply_if_it_fits(state, txn, parts, undo_log)
+        if not results:
+            return False, failure
     finally:
         txn.watches = watches
     if tried is None:
@@ -293,6 +299,32 @@ def apply_multi(
         _undo_all(state, undo_log)
     results.append(MULTI_END)
     return True, b"".join(results)
+
+
+def _apply_if_it_fits(
+    state: State, txn: Transaction, parts: list[Part], undo_log: list[_Undo]
+) -> list[bytes]:
+    """Judge a multi as a whole by the policy's quotas; without results, nothing happened.
+
+    A consumer may write its result before it deletes its input.
+    """
+    quotas = state.policy_quotas
+    if quotas is None or not quotas.is_enforced:
+        return []
+    paths = [part.path for part in parts]
+    before, fits = quotas.excess(paths), False
+    results: list[bytes] = []
+    quotas.is_enforced = False
+    try:
+        results = [_apply_part(state, txn, part, undo_log) for part in parts]
+        fits = all(new <= old for new, old in zip(quotas.excess(paths), before, strict=True))
+    except Refused:
+        fits = False
+    finally:
+        quotas.is_enforced = True
+        if not fits:
+            _undo_all(state, undo_log)
+    return results if fits else []
 
 
 def _apply_part(state: State, txn: Transaction, part: Part, undo_log: list[_Undo]) -> bytes:

@@ -37,6 +37,7 @@ from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_ORDER
 from quorate.tree import unaudited
 from quorate.tree.acl import CREATE, OPEN_ACL, READ, WRITE, Acl, read_acl, resolve_acl
+from quorate.tree.footprint import OBJECT_FACTOR, counted_bytes
 from quorate.tree.objects import (
     SEED_SHIFT,
     add_child,
@@ -59,6 +60,7 @@ from quorate.tree.parking import RUNNER
 from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
 from quorate.tree.queries import Query
 from quorate.tree.refused import Blocked, Refused
+from quorate.tree.reserve import NO_RESERVE
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
 from quorate.tree.writes import require
@@ -92,7 +94,7 @@ def apply_call(
 ) -> bytes:
     """``path, token, class, ACL, asked -> answer``."""
     path, token, name, acl, asked = parse_call(frames, at + 12, stop)
-    if state.is_gated:
+    if state.is_gated and not path.startswith(txn.session.rights.writable):
         state.gate.require(txn.session, path, WRITE)
     if state.group is not None:
         if path in state.znodes:
@@ -144,8 +146,7 @@ def _call(
             instance = raised_above_floor(state, instance, txn.zxid, call)
         znode = ObjectZnode(instance, _acl(state, txn, acl), txn.zxid, txn.time_ms)
         state.throttle.charge(method_key(name, asked), znode.instance.creation_steps, state.time_ms)
-        if state.quotas is not None:
-            state.quotas.admit(path, znode.data)
+        state.admit(path, znode)
     else:
         state.touch(path, znode)
         if znode.instance.is_outdated:
@@ -192,8 +193,7 @@ def _recorded_call(
     elif effect.change:
         instance = stored_type().of_base(active, path, effect.change)
         znode = ObjectZnode(instance, _acl(state, txn, acl), txn.zxid, txn.time_ms)
-        if state.quotas is not None:
-            state.quotas.admit(path, znode.data)
+        state.admit(path, znode)
     else:
         answer = take_effect(state, path, None, effect, asked, caller)
         if 0 < effect.refused_bytes <= STATE_BYTES_MAX:
@@ -232,6 +232,7 @@ def _finish(
             raise Refused(ErrorCode.QUOTA_EXCEEDED)
         return answer
     if parent is not None:
+        _admit_first_state(state, path, znode)
         add_child(state, txn, path, znode, parent)
         publish(state)
     if is_parked:
@@ -249,6 +250,13 @@ def _finish(
     return answer
 
 
+def _admit_first_state(state: State, path: bytes, znode: ObjectZnode) -> None:
+    """The znode and the state of a new object have each been found to fit, but not their sum."""
+    if state.policy_quotas is not None and znode.instance.is_audited:
+        growth = OBJECT_FACTOR * (len(znode.instance.base()) - len(znode.data or b""))
+        state.policy_quotas.require(path, 1, counted_bytes(path, znode) + growth, NO_RESERVE)
+
+
 class Then(NamedTuple):
     """What a query in a view sees in place of the present znode and times."""
 
@@ -260,7 +268,7 @@ class Then(NamedTuple):
 def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None = None) -> bytes:
     """Answer a query; an absent object answers like a new one. If empty, see ``State.deferred``."""
     path, _, name, _, asked = parse_call(frame, at, len(frame))
-    if state.is_gated:
+    if state.is_gated and not path.startswith(session.rights.readable):
         state.gate.require(session, path, READ)
     host = state.host
     znode: Stored | None = state.znodes.get(path) if then is None else then.znode

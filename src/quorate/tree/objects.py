@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.objects.shipped_leases import above_floor, withheld_answer
-from quorate.objects.wire import EXACT_BYTES, STATE_BYTES_MAX, pack_call
+from quorate.objects.wire import CALL_HEAD, EXACT_BYTES, STATE_BYTES_MAX, pack_call
 from quorate.objects.work import Effect
 from quorate.replication.log_state import LEVEL_WITH_FLOORS
 from quorate.tree.paths import parent_of
+from quorate.tree.reserve import ACQUIRING, DRAINING, WHOLE_RESERVE, function_of
 from quorate.tree.state import State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created
 from quorate.tree.znode import ObjectZnode, Znode, next_version
@@ -18,6 +19,9 @@ SEED_SHIFT: Final = 12  # one transaction may answer every parked call, each wit
 ABSENT_PATHS_MAX: Final = 10_000
 UPGRADE: Final = pack_call(b"upgrade ", 0, 0, 0)
 """Stands for a conversion in the node's log."""
+
+_SLACK_DIVISOR: Final = 64
+"""However full its quota is, an object is recounted only when it has grown by this part."""
 
 
 def method_key(name: bytes, asked: bytes) -> bytes:
@@ -33,14 +37,35 @@ def note_call(state: State, path: bytes, zxid: int, has_run: bool = True) -> Non
         host.doubts[path] = zxid
 
 
-def size_limit(state: State, path: bytes) -> int:
-    """How large a command may make the state of an object, which need not exist yet."""
+def size_limit(state: State, path: bytes, call: bytes = b"") -> int:
+    """How large a command may make the state of an object, which need not exist yet.
+
+    A runner has one limit for all calls of an object, so only the others are given here.
+    """
     size_max: int = STATE_BYTES_MAX
+    if state.policy_quotas is not None:
+        znode = state.objects.get(path)
+        room = state.policy_quotas.object_room(path, znode)
+        if room < size_max:
+            size_max = min(size_max, _tight_limit(state, path, znode, call, room))
     if state.quotas is not None:
         znode = state.objects.get(path)
         counted = 0 if znode is None else len(znode.data or b"")
         size_max = min(size_max, counted + state.quotas.free_bytes(path, size_max))
     return size_max
+
+
+def _tight_limit(
+    state: State, path: bytes, znode: ObjectZnode | None, call: bytes, room: int
+) -> int:
+    if znode is None:
+        return max(0, room)
+    function = function_of(znode, call[CALL_HEAD.size :].partition(b" ")[0])
+    if function in DRAINING:
+        room = STATE_BYTES_MAX
+    elif function in ACQUIRING and state.policy_quotas is not None:
+        room = state.policy_quotas.object_room(path, znode, WHOLE_RESERVE)
+    return len(znode.data or b"") + max(0, room)
 
 
 def find_effect(state: State, path: bytes, name: bytes, key: int) -> Effect | None:
@@ -69,7 +94,7 @@ def run(
     token: int,
     steps_used: int,
 ) -> bytes:
-    size_max = size_limit(state, path)
+    size_max = size_limit(state, path, call)
     host = state.host
     answer = withheld_answer(znode.instance, call) if state.withholds else b""
     answer = answer or host.command(znode.instance, path, call, size_max, steps_used)
@@ -86,6 +111,12 @@ def counted_data(state: State, path: bytes, znode: ObjectZnode, is_new: bool) ->
         data = instance.history.base
     elif is_new or (len(data) < EXACT_BYTES and state.quotas and state.quotas.covers(path)):
         data = instance.recount()
+    elif (
+        state.policy_quotas is not None
+        and (instance.is_stored or instance.size_bound - instance.counted > znode.slack_bytes)
+        and instance.has_outgrown(max(znode.slack_bytes, len(data) // _SLACK_DIVISOR))
+    ):
+        return bytes(instance.recount())
     return data
 
 
@@ -96,9 +127,9 @@ def is_over_quota(znode: ObjectZnode) -> bool:
 
 def recount(state: State, path: bytes, znode: Znode, data: bytes) -> None:
     """Give a znode the data that quotas count; ``touch`` must have come first."""
-    if state.quotas is not None:
-        state.quotas.replace(state, path, znode, data, is_undo=True)
-    state.give_data(znode, data)
+    if data is not znode.data:
+        state.count_data(path, znode, data, is_checked=False)
+        state.give_data(znode, data)
 
 
 def changed(

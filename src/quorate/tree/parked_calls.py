@@ -99,8 +99,7 @@ def why_not_parked(
     child = _child_path(state, path, session, token)
     if token < 0 or child in state.znodes:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    if state.quotas is not None:
-        state.quotas.admit(child, PARKED + asked)
+    state.admit(child, Znode(PARKED + asked, znode.acl, 0, 0, session.session_id))
     if len(asked) > PARKED_BYTES_MAX:
         return "it would have to wait, which a call with more than 64 KiB of arguments cannot"
     if len(znode.children or ()) >= PARKED_CALLS_MAX:
@@ -235,7 +234,7 @@ def wake(
             elif answer != WITHDRAWN and is_over_quota(znode):
                 answer = failed("a quota would be exceeded; nothing changed")
             if instance.is_audited and answer != WITHDRAWN:
-                state.give_acl(child, znode.acl)
+                state.give_acl(child_path, child, znode.acl)
             changed(state, watches, child_path, child, answer, zxid, date_ms)
             _unlist(waiting, asked, child_path)
             answered += 1
@@ -259,7 +258,9 @@ def _recorded_answer(
 
 
 def may_wait(state: State, path: bytes, znode: ObjectZnode, child: Znode) -> bool:
-    """Whether the session of a parked call still has the rights that it needed."""
+    """Whether the session of a parked call still has the rights and the room that it needed."""
+    if state.policy_quotas is not None and state.policy_quotas.is_spent(path):
+        return False  # its answer would be stored, and may be far larger than the call
     session = state.sessions[child.ephemeral_owner]
     if session.standing == DISMISSED or (
         state.is_gated and not state.gate.permits(session, path, WRITE)

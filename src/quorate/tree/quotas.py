@@ -97,47 +97,72 @@ class ZnodeStore(Protocol):
     def touch(self, path: bytes, znode: Znode) -> None: ...
 
 
-class Quota:
-    """Usage and limits of one subtree.
+class Usage:
+    """The count of one subtree, for a quota here or of the access policy (``policy_quotas.py``)."""
 
-    ``changes_left`` is 0 while the quota exists; afterwards, the number of changes still to track.
-    """
-
-    __slots__ = (
-        "changes_left",
-        "limits",
-        "limits_path",
-        "path",
-        "size_bytes",
-        "stats_path",
-        "znodes",
-    )
+    __slots__ = ("path", "size_bytes", "znodes")
 
     def __init__(self, path: bytes) -> None:
         self.path = path
-        self.limits_path = b"%b%b/%b" % (QUOTA, path, _LIMITS)
-        self.stats_path = b"%b%b/%b" % (QUOTA, path, _STATS)
-        self.znodes = self.size_bytes = self.changes_left = 0
-        self.limits = NO_LIMITS
-
-    def stats(self) -> bytes:
-        """The data of ``zookeeper_stats``."""
-        return b"count=%d,bytes=%d" % (self.znodes, self.size_bytes)
+        self.znodes = self.size_bytes = 0
 
     def measure(self, state: ZnodeStore) -> None:
-        """Walk the subtree to count its usage, in groups of siblings for speed: it blocks apply."""
-        self.znodes = self.size_bytes = 0
+        """Walk the subtree once, in groups of siblings for speed: it blocks apply."""
         find = state.znodes.__getitem__
         groups = [[self.path]] if self.path in state.znodes else []
         while groups:
-            siblings = list(map(find, groups.pop()))
+            paths = groups.pop()
+            siblings = list(map(find, paths))
             self.znodes += len(siblings)
-            self.size_bytes += sum(map(data_size_of, siblings))
+            self.weigh(paths, siblings)
             groups += [
                 list(znode.children)
                 for znode in siblings
                 if isinstance(znode, Znode) and znode.children  # packed ones have none
             ]
+
+    def weigh(self, paths: list[bytes], siblings: list[Stored]) -> None:  # noqa: ARG002
+        """Add the sizes of these znodes."""
+        self.size_bytes += sum(map(data_size_of, siblings))
+
+    def require_room(
+        self, znodes: int, size: int, znodes_max: int, bytes_max: int, excesses: dict[Excess, None]
+    ) -> None:
+        """Refuse growth that ends above a limit that is not negative."""
+        if znodes > 0 and 0 <= znodes_max < self.znodes + znodes:
+            self.note(excesses, "znodes", self.znodes + znodes, znodes_max, True)
+            raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        if size > 0 and 0 <= bytes_max < self.size_bytes + size:
+            self.note(excesses, "bytes", self.size_bytes + size, bytes_max, True)
+            raise Refused(ErrorCode.QUOTA_EXCEEDED)
+
+    def note(
+        self, excesses: dict[Excess, None], what: str, used: int, limit: int, is_refused: bool
+    ) -> None:
+        """Have an excess logged."""
+        if len(excesses) < _EXCESSES_MAX:
+            path = self.path.decode(errors="replace")
+            excesses[Excess(path, what, used, limit, is_refused)] = None
+
+
+class Quota(Usage):
+    """Usage and limits of one subtree.
+
+    ``changes_left`` is 0 while the quota exists; afterwards, the number of changes still to track.
+    """
+
+    __slots__ = ("changes_left", "limits", "limits_path", "stats_path")
+
+    def __init__(self, path: bytes) -> None:
+        super().__init__(path)
+        self.limits_path = b"%b%b/%b" % (QUOTA, path, _LIMITS)
+        self.stats_path = b"%b%b/%b" % (QUOTA, path, _STATS)
+        self.changes_left = 0
+        self.limits = NO_LIMITS
+
+    def stats(self) -> bytes:
+        """The data of ``zookeeper_stats``."""
+        return b"count=%d,bytes=%d" % (self.znodes, self.size_bytes)
 
 
 def size_of(data: bytes | None) -> int:
@@ -303,20 +328,19 @@ class Quotas:
             return
         for quota in above:
             limits = quota.limits
-            if znodes > 0 and 0 <= limits.znodes_hard < quota.znodes + znodes:
-                self._note(quota, "znodes", quota.znodes + znodes, limits.znodes_hard, True)
-                raise Refused(ErrorCode.QUOTA_EXCEEDED)
-            if size > 0 and 0 <= limits.size_bytes_hard < quota.size_bytes + size:
-                self._note(quota, "bytes", quota.size_bytes + size, limits.size_bytes_hard, True)
-                raise Refused(ErrorCode.QUOTA_EXCEEDED)
+            quota.require_room(
+                znodes, size, limits.znodes_hard, limits.size_bytes_hard, self.excesses
+            )
 
     def _count(self, state: ZnodeStore, above: list[Quota], znodes: int, size: int) -> None:
         for quota in above:
             limits = quota.limits
             if quota.znodes <= limits.znodes < quota.znodes + znodes:
-                self._note(quota, "znodes", quota.znodes + znodes, limits.znodes, False)
+                quota.note(self.excesses, "znodes", quota.znodes + znodes, limits.znodes, False)
             if quota.size_bytes <= limits.size_bytes < quota.size_bytes + size:
-                self._note(quota, "bytes", quota.size_bytes + size, limits.size_bytes, False)
+                quota.note(
+                    self.excesses, "bytes", quota.size_bytes + size, limits.size_bytes, False
+                )
             quota.znodes += znodes
             quota.size_bytes += size
             if not quota.changes_left:
@@ -335,11 +359,6 @@ class Quotas:
             assert znode is not None
             state.touch(quota.stats_path, znode)
             state.give_data(znode, text)
-
-    def _note(self, quota: Quota, what: str, used: int, limit: int, is_refused: bool) -> None:
-        if len(self.excesses) < _EXCESSES_MAX:
-            path = quota.path.decode(errors="replace")
-            self.excesses[Excess(path, what, used, limit, is_refused)] = None
 
     def check(self, state: ZnodeStore) -> bool:
         """Whether all quotas match a full recount. Slow: for tests."""

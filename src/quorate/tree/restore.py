@@ -24,6 +24,7 @@ from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
 from quorate.tree.cuts import read_cuts, wait_after_loading
 from quorate.tree.digest import decode_session, hash_session
 from quorate.tree.footprint import ZNODE_BYTES, footprint_bytes
+from quorate.tree.group import quota_holds
 from quorate.tree.group.group import read_group
 from quorate.tree.object_tables import read_level_1, read_level_2
 from quorate.tree.paths import ROOT, is_valid_name
@@ -128,6 +129,8 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
         reason = f"results of {found_results} sessions of {with_results}; use another snapshot"
         raise CorruptData(_NAME, offset, reason)
     state.quotas = Quotas.of(state)
+    state.set_policy(state.gate.policy)  # only now can its quotas walk the tree
+    quota_holds.hold_all(state)
     state.update_accounting()
     wait_after_loading(state)
 
@@ -139,7 +142,7 @@ def _read_rows(state: State, pieces: dict[int, list[bytes]]) -> None:
         if kind == KIND_GROUP:
             state.group = read_group(state.znodes, state.parking, reader)
         elif kind == KIND_POLICY:
-            state.set_policy(read_policy(reader))
+            state.gate.adopt(read_policy(reader))
         else:
             state.parking.read(reader)
 

@@ -44,9 +44,11 @@ from quorate.tree.group.group import Group
 from quorate.tree.merging_changes import RecentChanges
 from quorate.tree.parking import RUNNER, Parking
 from quorate.tree.paths import CONFIG, ROOT, SYSTEM, parent_of
-from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quota, Quotas
+from quorate.tree.policy_quotas import PolicyQuotas
+from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
+from quorate.tree.reserve import share_of_set
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
@@ -57,6 +59,7 @@ from quorate.tree.znode import (
     ObjectZnode,
     Stored,
     Znode,
+    data_size_of,
     has_ttl,
     next_version,
     unpack,
@@ -112,6 +115,7 @@ class State:
         excesses: exceeded quota limits; for logs, not state.
         exists_needs_read: a setting of this node that only reads consult; not state.
         quotas: ``None`` while no subtree is counted and nothing is below ``QUOTA``.
+        policy_quotas: ``None`` while the access policy has no quota.
         needs_accounting: whether ``setData`` must call ``account``; one check on the hot path.
         time_ms: the log's time, set for each batch; not the date.
         level: the cluster feature level, set for each batch.
@@ -174,6 +178,7 @@ class State:
         self.replies = ReplyCache()
         self.recent_changes = RecentChanges()
         self.quotas: Quotas | None = None
+        self.policy_quotas: PolicyQuotas | None = None
         self.needs_accounting = False
         self.parking = Parking()
         self.deferred: Any = None
@@ -186,13 +191,48 @@ class State:
         """Replace the access policy."""
         self.gate.adopt(policy)
         self.is_gated = policy.is_enabled
+        if policy.quotas:
+            self.policy_quotas = self.policy_quotas or PolicyQuotas(self.excesses)
+            self.policy_quotas.adopt(self, policy.quotas)
+        else:
+            self.policy_quotas = None
 
     def usage(self) -> dict[bytes, Allowance]:
         """How much is used of each quota of the access policy."""
-        quotas = [Quota(path) for path in self.gate.policy.quotas]
-        for quota in quotas:
-            quota.measure(self)
-        return {quota.path: Allowance(quota.size_bytes, quota.znodes) for quota in quotas}
+        return {} if self.policy_quotas is None else self.policy_quotas.usage()
+
+    def enforce_quotas(self, *, is_enforced: bool) -> None:
+        """Switch the hard limits of all quotas on or off; they count in any case."""
+        if self.quotas is not None:
+            self.quotas.is_enforced = is_enforced
+        if self.policy_quotas is not None:
+            self.policy_quotas.is_enforced = is_enforced
+
+    def admit(self, path: bytes, znode: Znode) -> None:
+        """Refuse a new znode unless it fits into all quotas."""
+        if self.quotas is not None:
+            self.quotas.admit(path, znode.data)
+        if self.policy_quotas is not None:
+            self.policy_quotas.admit(path, znode)
+
+    def admit_data(self, path: bytes, znode: Stored, data: bytes | None) -> None:
+        """Refuse new data unless it fits into the policy's quotas."""
+        size = len(data or b"")
+        if self.policy_quotas is not None and size > data_size_of(znode):
+            growth = data_factor(znode) * (size - data_size_of(znode))
+            self.policy_quotas.require(path, 0, growth, share_of_set(path, size))
+
+    def count_data(
+        self, path: bytes, znode: Stored, data: bytes | None, *, is_checked: bool
+    ) -> None:
+        """Count new data in all quotas; if one refuses it, nothing has happened."""
+        if is_checked:
+            self.admit_data(path, znode, data)
+        if self.quotas is not None:
+            self.quotas.replace(self, path, znode, data, is_undo=not is_checked)
+        if self.policy_quotas is not None:
+            growth = data_factor(znode) * (len(data or b"") - data_size_of(znode))
+            self.policy_quotas.charge(path, 0, growth)
 
     def is_locked(self, path: bytes) -> bool:
         """Whether a prepared transaction keeps this znode from being changed."""
@@ -271,15 +311,34 @@ class State:
             self.capture.keep_session(session)
         self.digest_notes.sessions.setdefault(session.session_id, session.folded)
 
-    def add_znode(self, path: bytes, znode: Stored, parent: Znode) -> None:
-        """Insert ``znode`` at ``path``; the caller updates the parent's counters."""
+    def add_znode(self, path: bytes, znode: Stored, parent: Znode, is_create: bool = False) -> None:
+        """Insert ``znode`` at ``path``; the caller updates the parent's counters.
+
+        Raises:
+            Refused: a client's create exceeds a quota of the policy; nothing happened.
+        """
+        size, quotas = footprint_bytes(path, znode), self.policy_quotas
+        if quotas is not None:
+            quota = quotas.sole.get(path[: path.find(b"/", quotas.shortest) + 1])
+            if (
+                is_create
+                and quota is not None
+                and quota.znodes < quota.znodes_max
+                and (used := quota.size_bytes + size) <= quota.bytes_max
+            ):
+                quota.znodes += 1
+                quota.size_bytes = used
+            else:
+                if is_create:
+                    quotas.admit(path, znode)
+                quotas.count(path, znode, 1)
         if parent.children is None and self.quotas is None and path.startswith(BELOW_QUOTA):
             self.quotas = Quotas(self.excesses)
             self.needs_accounting = True
         if self.is_observed:
             self.announce(path, None)
         self.znodes.add(path, znode, parent, self.capture)
-        self.size_bytes += footprint_bytes(path, znode)
+        self.size_bytes += size
         if isinstance(znode, Znode):
             owner = znode.ephemeral_owner
             if owner > 0:
@@ -300,7 +359,15 @@ class State:
             for listener in self.listeners:
                 listener.before_removal(path, znode)
         self.znodes.remove(path, parent, self.capture)
-        self.size_bytes -= footprint_bytes(path, znode)
+        size, quotas = footprint_bytes(path, znode), self.policy_quotas
+        self.size_bytes -= size
+        if quotas is not None:
+            quota = quotas.sole.get(path[: path.find(b"/", quotas.shortest) + 1])
+            if quota is None or path in self.objects:
+                quotas.count(path, znode, -1)
+            else:
+                quota.znodes -= 1
+                quota.size_bytes -= size
         if isinstance(znode, Znode):
             owner = znode.ephemeral_owner
             if owner > 0:
@@ -337,9 +404,12 @@ class State:
         self.size_bytes += data_factor(znode) * (len(data or b"") - len(znode.data or b""))
         znode.data = data
 
-    def give_acl(self, znode: Znode, acl: Acl) -> None:
+    def give_acl(self, path: bytes, znode: Znode, acl: Acl) -> None:
         """Replace the ACL of a znode in the tree; ``touch`` must have come first."""
-        self.size_bytes += acl_bytes(acl) - acl_bytes(znode.acl)
+        growth = acl_bytes(acl) - acl_bytes(znode.acl)
+        self.size_bytes += growth
+        if self.policy_quotas is not None:
+            self.policy_quotas.charge(path, 0, growth)
         znode.acl = acl
 
     def keep(self, path: bytes) -> None:
@@ -369,6 +439,8 @@ class State:
                 return self._replace_object(path, znode, data or b"", date_ms)
             if parent_of(path) in self.objects:  # a parked call
                 raise Refused(ErrorCode.BAD_ARGUMENTS)
+        if self.policy_quotas is not None and (znode.ephemeral_owner or self.quotas is not None):
+            self.admit_data(path, znode, data)  # the caller's check would come after these changes
         if self.quotas is not None:
             data = self.quotas.replace(self, path, znode, data)
         if has_ttl(znode.ephemeral_owner):
@@ -396,8 +468,7 @@ class State:
             new.clock_offset_ms = offset_ms
         base: bytes = new.history.base
         self.host.replay_bytes += len(base)
-        if self.quotas is not None:
-            self.quotas.replace(self, path, znode, base)
+        self.count_data(path, znode, base, is_checked=True)
         self.touch(path, znode)
         self.give_instance(path, znode, new)
         self.give_data(znode, base)
@@ -488,6 +559,11 @@ def check_state(state: State) -> None:
     expect(all(path in state.znodes for path in [*state.containers, *state.objects]), 3, "in total")
     expect(state.quotas is not None or not state.children_of(QUOTA), 6, QUOTA)
     expect(state.quotas is None or state.quotas.check(state), 6, QUOTA)
+    if state.policy_quotas is not None:
+        prepared = {} if state.group is None else state.group.ledger.prepared
+        writing = {txn for txn, it in prepared.items() if it.exclusive and not it.is_hand_over}
+        expect(set(state.policy_quotas.holds) == writing, 6, "of prepared transactions")
+        expect(state.policy_quotas.check(state), 6, "of the policy")
     has_some = state.quotas is not None or bool(state.containers) or bool(state.objects)
     expect(state.needs_accounting == has_some, 7, "in total")
     size_bytes = sum(footprint_bytes(path, znode) for path, znode in state.znodes.items())

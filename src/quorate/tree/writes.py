@@ -27,11 +27,13 @@ from quorate.replication.log_state import (
 )
 from quorate.tree import cache_locks
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
+from quorate.tree.footprint import acl_bytes
 from quorate.tree.group.group import across_shards
 from quorate.tree.pages import HASH_BYTES
 from quorate.tree.paths import ROOT, is_valid_name, is_valid_path, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Blocked, Refused
+from quorate.tree.reserve import ACL_RESERVE
 from quorate.tree.rights import LOOK_UP
 from quorate.tree.sessions import ADOPTED, EPHEMERALS_MAX, Session
 from quorate.tree.state import UNDELETABLE, State, Transaction, count_child_change
@@ -98,11 +100,19 @@ def set_data(
         raise Refused(ErrorCode.BAD_VERSION)
     if state.needs_accounting:
         data = state.account(path, znode, data, txn.time_ms)
-    # State.touch, State.give_data and next_version, inlined on the hot path.
+    # State.give_data, State.touch and next_version, inlined on the hot path.
+    if growth := len(data or b"") - len(znode.data or b""):
+        if (quotas := state.policy_quotas) is not None:
+            quota = quotas.sole.get(path[: path.find(b"/", quotas.shortest) + 1])
+            if quota is not None and (used := quota.size_bytes + growth) <= quota.bytes_max:
+                quota.size_bytes = used
+            else:
+                state.admit_data(path, znode, data)
+                quotas.charge(path, 0, growth)
+        state.size_bytes += growth
     if state.is_observed:
         state.preserve(path, znode)
     state.digest_notes.znodes.setdefault(path, znode.folded)
-    state.size_bytes += len(data or b"") - len(znode.data or b"")
     znode.data = data
     znode.mzxid = txn.zxid
     znode.mtime = txn.time_ms
@@ -120,13 +130,14 @@ def _set_packed(state: State, txn: Transaction, path: bytes, data: bytes, versio
         return b""
     if version != -1 and version != version_of(old):
         raise Refused(ErrorCode.BAD_VERSION)
-    if state.quotas is not None:
-        state.quotas.replace(state, path, old, data)
+    growth = len(data) - data_size_of(old)
+    if growth and (state.quotas is not None or state.policy_quotas is not None):
+        state.count_data(path, old, data, is_checked=True)
     new = with_data(old, data, txn.zxid, txn.time_ms)
     if state.is_observed:
         state.announce(path, old if place < 0 else old[:-HASH_BYTES])
     state.znodes.rewrite(path, place, old, new, state.capture)
-    state.size_bytes += len(data) - data_size_of(old)
+    state.size_bytes += growth
     watches = txn.watches
     if path in watches.data or watches.recursive:
         watches.fire(watches.data, DATA_CHANGED, path, txn.zxid, OPEN_ACL)
@@ -228,9 +239,9 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
         znode = Znode(data, acl, zxid, txn.time_ms, owner)
         if has_ttl(owner):
             znode.since_ms = state.time_ms
-        state.add_znode(path, znode, parent)
+        state.add_znode(path, znode, parent, True)
     else:
-        state.add_znode(path, pack_new(path, data, zxid, txn.time_ms), parent)
+        state.add_znode(path, pack_new(path, data, zxid, txn.time_ms), parent, True)
     count_child_change(parent, zxid)
     parent.sequence += 1
     fire_created(txn.watches, path, parent_path, zxid, acl, parent.acl)
@@ -367,8 +378,8 @@ def set_acl(
     """Replace a znode's ACL; ``version`` is compared with its ``aversion``. No watch fires.
 
     Raises:
-        Refused: BAD_ARGUMENTS, INVALID_ACL, NO_NODE, NO_AUTH (ADMIN) or BAD_VERSION; nothing
-            happened.
+        Refused: BAD_ARGUMENTS, INVALID_ACL, NO_NODE, NO_AUTH (ADMIN), BAD_VERSION or
+            QUOTA_EXCEEDED; nothing happened.
     """
     if not is_valid_path(path):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -383,9 +394,11 @@ def set_acl(
     require(znode.acl, ADMIN, session)
     if version not in (-1, znode.aversion):
         raise Refused(ErrorCode.BAD_VERSION)
+    if state.policy_quotas is not None:
+        state.policy_quotas.require(path, 0, acl_bytes(acl) - acl_bytes(znode.acl), ACL_RESERVE)
     state.keep(path)
     state.touch(path, znode)
-    state.give_acl(znode, acl)
+    state.give_acl(path, znode, acl)
     znode.aversion = next_version(znode.aversion)
     return znode
 

@@ -100,9 +100,10 @@ class ObjectZnode(Znode):
     ``instance`` is an ``Instance`` or a ``Level1Instance``, which only nodes with objects import.
     ``waiting`` indexes its parked calls, as they were at ``waiting_cversion``.
     ``grown_bytes`` is by how much it was last measured to exceed ``data`` (``unaudited.py``).
+    ``slack_bytes`` is by how much it may, under a quota of the policy; set before each command.
     """
 
-    __slots__ = ("grown_bytes", "instance", "waiting", "waiting_cversion")
+    __slots__ = ("grown_bytes", "instance", "slack_bytes", "waiting", "waiting_cversion")
 
     def __init__(self, instance: Any, acl: Acl, zxid: int, time_ms: int) -> None:
         data: bytes = instance.history.base
@@ -110,7 +111,7 @@ class ObjectZnode(Znode):
             data = bytes(instance.counted)
         super().__init__(data, acl, zxid, time_ms, OBJECT_OWNER)
         self.instance = instance
-        self.grown_bytes = 0
+        self.grown_bytes = self.slack_bytes = 0
         self.waiting: dict[bytes, list[bytes]] = {}
         self.waiting_cversion: int | None = None
 

@@ -15,6 +15,7 @@ its own, so that nothing that ran before leaves traces::
 
     python tests/repository/cost/counted_work.py             print what is counted now
     python tests/repository/cost/counted_work.py --accept    and make it the baseline
+    python tests/repository/cost/counted_work.py --teams     without and with an access policy
 """
 
 from __future__ import annotations
@@ -39,18 +40,19 @@ if __name__ == "__main__":
     os.environ["QUORATE_PURE"] = "1"  # compiled code has no instructions to count
     sys.path[:0] = [TESTS, SOURCE]
 
-from quorate.client.core import calls  # noqa: E402
+from quorate.client.core import access, calls  # noqa: E402
 from quorate.objects import shipped  # noqa: E402
 from quorate.objects.classes import register  # noqa: E402
 from quorate.objects.wire import RESULT  # noqa: E402
+from quorate.protocol.access import ANY_OLDER, Allowance, Policy  # noqa: E402
 from quorate.protocol.zookeeper import OpCode  # noqa: E402
-from quorate.protocol.zookeeper_client import Part, create, get, set_data  # noqa: E402
+from quorate.protocol.zookeeper_client import Part, auth, create, delete, get, set_data  # noqa: E402
 from quorate.replication.log_state import LEVEL_MAX  # noqa: E402
 from quorate.service.controls import SetLimits  # noqa: E402
 from quorate.service.object_upkeep import STARTING_MS  # noqa: E402
 from quorate.service.server import ServerSettings  # noqa: E402
 from quorate.service.settings import ServiceSettings  # noqa: E402
-from support import prompt_node  # noqa: E402
+from support import prompt_node, teams  # noqa: E402
 from support.server_trio import WALL_MS, Trio  # noqa: E402
 
 WARM_ROUNDS, ROUNDS = 5, 10
@@ -70,6 +72,21 @@ WORKLOADS: dict[str, tuple[str, int, int]] = {
     "KeyValue.get, 16 clients": ("KeyValue.get", 16, 1),
     "Queue.put, 16 clients": ("Queue.put", 16, 1),
 }
+TEAM_WORKLOADS = WORKLOADS | {
+    "setData of another size, 16 clients": ("resize", 16, 1),
+    "setData of another size, 16 clients with 16 outstanding": ("resize", 16, 16),
+    "create and delete, 16 clients": ("churn", 16, 1),
+}
+TEAMS = [f"team-{number}" for number in range(200)]
+"""Each client belongs to another one."""
+_GRANTS = [teams.grant(f"/{name}", name) for name in TEAMS]
+POLICIES = {
+    "none": None,
+    "grants": Policy(1, True, {}, _GRANTS, {}),
+    "quotas": Policy(
+        1, True, {}, _GRANTS, {it.path: Allowance(100 << 20, 50_000) for it in _GRANTS}
+    ),
+}
 CLIENT_WORKLOADS: dict[str, tuple[str, int]] = {
     "client: get, 1 task": ("get", 1),
     "client: set, 1 task": ("set", 1),
@@ -88,15 +105,18 @@ def object_call(kind: str, path: bytes, token: int) -> Part:
     return Part(request.opcode, request.body)
 
 
-def requests(kind: str, client: int, first: int, count: int) -> bytes:
+def requests(kind: str, path: bytes, first: int, count: int) -> bytes:
     """So many frames of one client; ``first`` makes names new."""
-    path = b"/cost-%d" % client
     parts: list[Part] = []
     for number in range(first, first + count):
         if kind == "create":
             parts.append(create(b"%s/%06d" % (path, number), VALUE))
         elif kind == "set":
             parts.append(set_data(path, VALUE))
+        elif kind == "resize":
+            parts.append(set_data(path, VALUE[number % 2 :]))
+        elif kind == "churn":
+            parts.append(delete(path + b"/c") if number % 2 else create(path + b"/c", VALUE))
         elif "." in kind:
             parts.append(object_call(kind, path, number))
         else:
@@ -141,17 +161,17 @@ class Tracing:
 class Counting(Tracing):
     """A trio of servers, and what its turns and its code amount to."""
 
-    def __init__(self, kind: str) -> None:
+    def __init__(self, kind: str, **settings: Any) -> None:
         super().__init__(lambda file: not file.startswith(TESTS))
         self.kind = kind
         self.beginning = b""  # of every answer
-        if "." in kind:
-            self._start_with_class(getattr(shipped, kind.partition(".")[0]))
+        classes = (register(getattr(shipped, kind.partition(".")[0])),) if "." in kind else ()
+        if classes or settings:
+            self._start_at_highest_level(ServiceSettings(objects=classes, **settings))
         else:
             self.trio = Trio(self._turn)
 
-    def _start_with_class(self, cls: type) -> None:
-        service = ServiceSettings(objects=(register(cls),))
+    def _start_at_highest_level(self, service: ServiceSettings) -> None:
         self.trio = Trio(self._turn, settings=ServerSettings(service=service))
         for server in self.trio.servers.values():
             server.control(SetLimits(LEVEL_MAX, 1 << 30))
@@ -159,8 +179,13 @@ class Counting(Tracing):
             for server in self.trio.servers.values():
                 server.tick(now_ms, WALL_MS + now_ms)
             self.trio.settle()
-        (active,) = server.service.tree.state.classes.values()
-        assert active.lineage, "it runs at feature level 1"
+        classes = server.service.tree.state.classes
+        assert len(classes) == len(service.objects)
+        assert all(active.lineage for active in classes.values()), "it runs at feature level 1"
+
+    def prepare(self, clients: list[Any]) -> list[bytes]:
+        """The path that each client works on."""
+        return [b"/cost-%d" % number for number in range(len(clients))]
 
     def _turn(self, turn: Any) -> None:
         entries = [entry for step in turn.persists for entry in step.entries]
@@ -176,13 +201,14 @@ class Counting(Tracing):
     def measure(self, connections: int, window: int) -> dict[str, float]:
         """Per operation, after some rounds that nobody counts."""
         kind, clients = self.kind, self.trio.connect(connections)
-        for number, client in enumerate(clients):
-            self.trio.ask(client, create(b"/cost-%d" % number, VALUE))
+        paths = self.prepare(clients)
+        for path, client in zip(paths, clients, strict=True):
+            self.trio.ask(client, create(path, VALUE))
             if kind == "KeyValue.get":
-                self.trio.ask(client, object_call("KeyValue.set", b"/cost-%d" % number, 0))
+                self.trio.ask(client, object_call("KeyValue.set", path, 0))
         self.beginning = RESULT if "." in kind else b""
         for number in range(WARM_ROUNDS + ROUNDS):
-            chunks = [requests(kind, c, number * window, window) for c in range(connections)]
+            chunks = [requests(kind, path, number * window, window) for path in paths]
             if number == WARM_ROUNDS:
                 self.counts.clear()
             sys.settrace(self.trace if number >= WARM_ROUNDS else None)
@@ -191,6 +217,33 @@ class Counting(Tracing):
             self.trio.settle()
             sys.settrace(None)
         return self.per_operation(ROUNDS * connections * window)
+
+
+class CountingTeams(Counting):
+    """The same with clients that log in, and work in the subtrees of their teams."""
+
+    def __init__(self, kind: str, policy: Policy | None) -> None:
+        super().__init__(kind, **teams.WITH_OPERATOR)
+        self._policy = policy
+
+    def prepare(self, clients: list[Any]) -> list[bytes]:
+        (operator,), names = self.trio.connect(1), TEAMS[: len(clients)]
+        for client, name in zip([operator, *clients], ["ops", *names], strict=True):
+            self.trio.ask(client, auth("digest", ":".join(teams.login(name)).encode()))
+            self.trio.ask(operator, create(f"/{name}".encode()))
+        if self._policy is not None:
+            request = access.set_policy(self._policy, ANY_OLDER)
+            self.trio.ask(operator, Part(request.opcode, request.body))
+            assert operator[0].service.tree.state.is_gated
+        return [f"/{name}/cost".encode() for name in names]
+
+
+def count_teams() -> dict[str, Any]:
+    """Every workload of the nodes, by policy."""
+    return {
+        name: {key: CountingTeams(kind, policy).measure(*size) for key, policy in POLICIES.items()}
+        for name, (kind, *size) in TEAM_WORKLOADS.items()
+    }
 
 
 async def measure_client(kind: str, tasks: int) -> dict[str, float]:
@@ -236,6 +289,9 @@ def accept(found: dict[str, dict[str, float]]) -> None:
 def main() -> None:
     if os.environ.get("PYTHONHASHSEED") != "0":  # the order in sets may change what is done
         os.execve(sys.executable, [sys.executable, *sys.argv], os.environ | {"PYTHONHASHSEED": "0"})
+    if "--teams" in sys.argv:
+        print(json.dumps(count_teams(), indent=2))
+        return
     found = count_all()
     if "--accept" in sys.argv:
         accept(found)

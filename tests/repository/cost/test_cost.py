@@ -17,6 +17,11 @@ GROWTH_MAX = 0.01
 GAIN_MAX = 0.10
 """What is gained beyond this is to be kept, so the baseline must follow."""
 ROUNDING = 0.02
+POLICY_GROWTH_MAX = 0.05
+OVER_THE_GOAL = {
+    ("setData of another size, 16 clients with 16 outstanding", "quotas", "instructions"): 0.11
+}
+"""Finding and charging a quota takes 35 instructions, and a node has only 410 for this write."""
 
 Counts = dict[str, dict[str, Any]]
 
@@ -62,6 +67,20 @@ def test_operations_cost_what_the_baseline_says() -> None:
     baseline = json.loads(counted_work.BASELINE.read_text(encoding="utf-8"))
     lines = differences(baseline, json.loads(done.stdout), counted_work.PYTHON)
     assert not lines, explain(lines)
+
+
+@pytest.mark.long
+def test_an_access_policy_costs_little() -> None:
+    """Each count is compared with that of the same clients and paths without a policy."""
+    command = [sys.executable, counted_work.__file__, "--teams"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    for workload, by_policy in json.loads(done.stdout).items():
+        for policy, counts in by_policy.items():
+            for name, now in counts.items():
+                key = (workload, policy, name)
+                growth_max = OVER_THE_GOAL.get(key, POLICY_GROWTH_MAX)
+                assert now <= by_policy["none"][name] * (1 + growth_max), key
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from process.actors.stage import stage, until
 from quorate.actors.core.batch import Batch
 from quorate.actors.core.record import ANSWER_KEEP_MS, CachedRecord
 from quorate.client.core.actors.link import Link
+from quorate.protocol.access import Allowance, Policy
 from simulation.actors.stage import staged, staged_in_two_groups
 from support.mutants import catches
 
@@ -269,3 +270,21 @@ async def test_at_a_full_quota_a_deletion_frees_its_record_at_once(on):
     assert await wallet.close() == 5
     await asyncio.sleep(0.1)
     assert await is_gone(on, "a")
+
+
+@staged
+async def test_a_worker_starts_at_a_full_quota_and_empties_the_inbox(on):
+    """Its locks use the reserve, and each save frees more than it adds."""
+    worker, wallet = await on.worker(Wallet), on.client.actor("a", Wallet)
+    await wallet.put(5)
+    await worker.close()
+    for credit in range(1_000, 1_010):
+        await on.client.send(wallet.put, credit)
+    state = on.server.tree().state
+    state.set_policy(Policy(1, False, {}, [], {b"/test": Allowance(0, 0)}))
+    state.set_policy(Policy(2, False, {}, [], state.usage()))
+    with pytest.raises(quorate.QuotaExceeded):
+        await on.client.send(wallet.put, 0)
+    await on.worker(Wallet)
+    await on.emptied(Wallet, "a", "inbox")
+    assert await wallet.get() == 1_009

@@ -91,6 +91,7 @@ def test_every_metric_is_exported_in_a_format_that_can_be_parsed(tmp_path: Path)
         {metric.name for metric in METRICS}
         - by_member
         - of_groups
+        - {metric.name for metric in METRICS if metric.labels == ("path",)}
         - {"quorate_ignored_events_total"}
     )
     assert set(page) - {"quorate_ignored_events_total"} == expected - {"quorate_data_max_bytes"}

@@ -13,6 +13,7 @@ from quorate.objects.classes import register
 from quorate.objects.shipped import KeyValue, Queue
 from quorate.objects.wire import WITHDRAW
 from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.access import Policy
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.member_caps import MemberCaps
@@ -25,6 +26,7 @@ from support.capped_trio import CAP, FULL, Capped
 from support.mutants import catches
 from support.object_replicas import OWNER, Replicas
 from support.server_trio import WALL_MS
+from support.teams import grant
 
 EPHEMERAL_SEQUENTIAL = 3
 
@@ -325,3 +327,35 @@ def test_a_steady_writer_does_not_starve_a_write_that_waits():
     assert b"/b" in znodes
     trio.pass_ms(100)
     assert znodes[b"/x"].version == 10
+
+
+def _full_and_granted_to_a():
+    trio = Capped().fill()
+    for server in trio.servers.values():
+        server.service.tree.state.set_policy(Policy(1, True, {}, [grant("/locks", "a")], {}))
+    return trio
+
+
+def test_a_stranger_gets_the_same_answer_whatever_exists():
+    """And the cap expects no growth of its writes."""
+    trio = _full_and_granted_to_a()
+    paths, kinds = (b"/big", b"/absent"), (wire.create, wire.set_data)
+    writes = [kind(path, bytes(5_000)) for path in paths for kind in kinds]
+    assert trio.send(*writes) == [ErrorCode.NO_AUTH] * 4
+    state = trio.servers[2].service.tree.state
+    assert not any(growth_of(state, None, each.frame(1)).added_bytes for each in writes)
+
+
+def _ignores_logins_on_their_way(patches):
+    patches.put(DataCap, "_may_log_in", lambda *_: False)
+
+
+@catches(_ignores_logins_on_their_way)
+def test_a_write_right_behind_its_login_keeps_the_cap():
+    """It has no grant yet when it arrives."""
+    trio = _full_and_granted_to_a()
+    server, connection = trio.clients[2]
+    frames = wire.auth("digest", b"a:pw-a").frame(-4) + wire.create(b"/locks/x").frame(1)
+    server.client_received(connection, frames)
+    trio.pass_ms(100)
+    assert wire.decode_reply(trio.output[-20:]).error == FULL

@@ -22,6 +22,7 @@ from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.process_usage import ProcessUsage
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.prometheus import Metric, Samples
+from quorate.protocol.access import Allowance
 from quorate.replication import health
 from quorate.replication.tolerance import CHANGE, CONDITIONS, LINK, QUORUM
 from quorate.storage.store import StoreStatistics
@@ -44,6 +45,8 @@ class MetricSources:
         backup_seconds: Unix time of the last fresh backup from this process; 0: none.
         dns_queries: counts by result.
         is_started_under_repair: its directory was damaged or reverted at the start.
+        quotas, usage: the limits of the access policy, and this group's use of them.
+        shows_paths: the caller may read data, so labels may name znodes.
     """
 
     status: dict[str, Any]
@@ -56,6 +59,9 @@ class MetricSources:
     backup_seconds: int = 0
     dns_queries: dict[str, int] = field(default_factory=dict)
     is_started_under_repair: bool = False
+    quotas: dict[bytes, Allowance] = field(default_factory=dict)
+    usage: dict[bytes, Allowance] = field(default_factory=dict)
+    shows_paths: bool = False
 
 
 def _status(key: str) -> Callable[[MetricSources], Any]:
@@ -64,6 +70,21 @@ def _status(key: str) -> Callable[[MetricSources], Any]:
 
 def _group(key: str) -> Callable[[MetricSources], Any]:
     return lambda sources: sources.status.get("group", {}).get(key)
+
+
+def _by_path(sources: MetricSources, amounts: dict[bytes, Allowance], what: str) -> Samples:
+    shown = amounts.items() if sources.shows_paths else ()
+    return [((path.decode(),), n) for path, it in shown if (n := getattr(it, what)) >= 0]
+
+
+def _fullest_quota(sources: MetricSources) -> float:
+    ratios = [
+        used / max(1, limit)
+        for path, limits in sources.quotas.items()
+        for used, limit in zip(sources.usage[path], limits, strict=True)
+        if limit >= 0
+    ]
+    return round(max(ratios, default=0), 2)  # more digits would show single writes to anybody
 
 
 def _open_transactions(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], Any]]:
@@ -250,6 +271,21 @@ _CLIENTS = (
     Metric("quorate_writes_over_data_max_total", "counter",
            "Writes of this node's clients refused because of data_max.",
            _status("writes_over_data_max")),
+    Metric("quorate_quota_fullest_ratio", "gauge",
+           "Usage of the fullest quota of the access policy, as a part of its limit.",
+           _fullest_quota),
+    Metric("quorate_quota_bytes", "gauge",
+           "Bytes counted for a quota of the access policy; only for callers who may read data.",
+           lambda p: _by_path(p, p.usage, "size_bytes"), ("path",)),
+    Metric("quorate_quota_max_bytes", "gauge",
+           "That quota's limit on bytes; only for callers who may read data.",
+           lambda p: _by_path(p, p.quotas, "size_bytes"), ("path",)),
+    Metric("quorate_quota_znodes", "gauge",
+           "Znodes counted for a quota of the access policy; only for callers who may read data.",
+           lambda p: _by_path(p, p.usage, "znodes"), ("path",)),
+    Metric("quorate_quota_max_znodes", "gauge",
+           "That quota's limit on znodes; only for callers who may read data.",
+           lambda p: _by_path(p, p.quotas, "znodes"), ("path",)),
     Metric("quorate_cuts_total", "counter",
            "Cuts for clients' snapshots that this node has applied.",
            _status("cuts")),

@@ -42,7 +42,7 @@ class LiveObject(Instance):
         super().__init__(active, path, history._replace(kind=active.kind, saved=history.base))
         self.whole_bytes = SMALL_BYTES
         self.change, self.is_base, self.place = b"", False, ""
-        self._size_bound = len(history.base)
+        self.size_bound = len(history.base)
         self._copy = Copy()
         self._numbers: Numbers | None = None
         self._changes_bytes = 0
@@ -50,7 +50,7 @@ class LiveObject(Instance):
     @property
     def size_bytes(self) -> int:
         """At least the size of the state, if the latest command has changed it."""
-        return self._size_bound
+        return self.size_bound
 
     def take(self, changes: list[bytes]) -> None:
         """Follow the changes that another runner has made."""
@@ -90,12 +90,12 @@ class LiveObject(Instance):
         self._numbers = None  # also if the command is undone: the tracker has seen it
         if numbers is not None and not meter.is_opaque and not self._is_base_due():
             growth = self._tracker.growth(meter.touched)
-            if growth >= 0 and self._size_bound + growth <= size_max:
+            if growth >= 0 and self.size_bound + growth <= size_max:
                 change = change_of(meter, numbers, max(len(history.base), SMALL_BYTES))
                 if change is not None:
                     history.calls.extend([change] if change else [])
                     self.change, self.is_base, self._numbers = change, False, numbers
-                    self._size_bound += growth
+                    self.size_bound += growth
                     self._changes_bytes += len(change)
                     return ""
         return self._save(size_max)
@@ -108,13 +108,13 @@ class LiveObject(Instance):
         kind, before, changes, shape, version, _, _ = self.history
         base = kind.layout.save_flat(self._it)
         if 0 < len(base) < min(self.whole_bytes, size_max) and not changes:  # needs no tracker
-            self.counted = self._size_bound = len(base)
+            self.counted = self.size_bound = len(base)
             if base != before:
                 self.history = History(kind, base, [], shape, version, base)
                 self.change, self.is_base = base, True
             return ""
         try:
-            base, tracker = kind.layout.save(self._it, max(STATE_BYTES_MAX, self._size_bound))
+            base, tracker = kind.layout.save(self._it, max(STATE_BYTES_MAX, self.size_bound))
         except Unfit as error:
             self.refused_bytes = error.size_bytes and STATE_BYTES_MAX + 1
             return TOO_LARGE if error.size_bytes else str(error)
@@ -124,7 +124,7 @@ class LiveObject(Instance):
         if len(base) > size_max and len(base) > len(self.base()):  # a large one may still shrink
             self.refused_bytes = min(len(base), STATE_BYTES_MAX + 1)
             return TOO_LARGE
-        self.counted = self._size_bound = len(base)
+        self.counted = self.size_bound = len(base)
         if self._copy.it is not None:
             self._copy = Copy()
         if changes or base != before:

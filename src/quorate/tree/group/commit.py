@@ -37,6 +37,7 @@ from quorate.tree.group import (
     amendments,
     caution,
     hand_over,
+    quota_holds,
     reconciling,
     roster,
     strays,
@@ -106,6 +107,7 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
         adoption.dismiss_owners(state, group)
     locks = (list(exclusive), shared)
     ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
+    quota_holds.hold(state, txn_id, ledger.prepared[txn_id])
     return False, results + encode_mark(state.mark)
 
 
@@ -238,6 +240,7 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     if is_commit and prepared.is_hand_over and _seal_awaits_transactions(group):
         raise Refused(ErrorCode.CONFLICT)
     group.ledger.release(txn_id)
+    quota_holds.release(state, txn_id)
     group.is_freed = True
     if prepared.is_hand_over:
         hand_over.set_seal(group, None)
@@ -275,14 +278,13 @@ def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Pre
 
 
 def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: list[Part]) -> bytes:
-    sender, quotas = txn.session, state.quotas
+    sender = txn.session
     session = Session(prepared.session_id, sender.password, 0, sender.owner, prepared.identities)
     session.rights = Rights(session.identities, [], is_unlimited=True)  # granted at its prepare
     assert state.group is not None
     moves, sealed = state.group.moves, state.group.moves.sealed
     state.is_finishing, moves.sealed = True, None  # a seal waits for it, not the reverse
-    if quotas is not None:
-        quotas.is_enforced = False
+    state.enforce_quotas(is_enforced=False)
     try:
         own = Transaction(session, txn.zxid, txn.time_ms, txn.watches)
         happened, results = apply_multi(state, own, parts)
@@ -290,8 +292,7 @@ def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: l
         raise InvariantBroken(f"a prepared transaction was refused: {error!r}") from None
     finally:
         state.is_finishing, moves.sealed = False, sealed
-        if quotas is not None:
-            quotas.is_enforced = True
+        state.enforce_quotas(is_enforced=True)
     if not happened:
         raise InvariantBroken(f"a prepared transaction failed: {results[:200].hex()}")
     return results

@@ -404,7 +404,7 @@ def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> N
         state.touch(path, copy)
         copy.pzxid = txn.zxid  # so that no listing from before the hand-over is validated after it
         if not was_spread and group.number != move.source:
-            state.give_acl(copy, top.acl)
+            state.give_acl(path, copy, top.acl)
             copy.aversion = top.aversion
     if group.number == move.source:
         assert old_top is not None

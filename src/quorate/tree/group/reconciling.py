@@ -31,7 +31,7 @@ from quorate.protocol.shards import ShardMap, read_map
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.replication.zxid_floor import FLOOR_MAX
-from quorate.tree.group import hand_over, remapping, roster, strays
+from quorate.tree.group import hand_over, quota_holds, remapping, roster, strays
 from quorate.tree.group.backup import NO_SESSION, awaits_others
 from quorate.tree.group.group import Group, require_supervisor
 from quorate.tree.group.ledger import Prepared
@@ -203,7 +203,7 @@ def _install(state: State, group: Group, txn: Transaction, reader: Reader) -> No
     trust.restored_zxid = 0 if is_outdated else trust.restored_zxid or txn.zxid
     if is_outdated or losses:
         raise_fences(txn, floor)
-    _end_transactions(group, shards, void)
+    _end_transactions(state, group, shards, void)
     moves.outgoing = None
     moves.fences.clear()  # a source that has lost data uses its numbers again
     if trust.doubt:
@@ -234,11 +234,14 @@ def _is_locked_in(group: Group, shards: ShardMap, void: list[TransactionId]) -> 
     return False
 
 
-def _end_transactions(group: Group, shards: ShardMap, void: list[TransactionId]) -> None:
+def _end_transactions(
+    state: State, group: Group, shards: ShardMap, void: list[TransactionId]
+) -> None:
     """The new map stands for the outcome of a prepared change, and for pledges."""
     ledger = group.ledger
     for txn in void:
         ledger.release(txn)
+        quota_holds.release(state, txn)
     hand_over.set_seal(group, None)
     group.is_freed = True
     for txn, done in list(ledger.committed.items()):

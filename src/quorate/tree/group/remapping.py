@@ -125,7 +125,7 @@ def _provide(
         znode = state.find(path)
         assert znode is not None
         state.touch(path, znode)
-        state.give_acl(znode, _acl_for(state, group, path, acls))
+        state.give_acl(path, znode, _acl_for(state, group, path, acls))
         if any(is_within(top, path) for top in group.borders):
             text = f"{path.decode()}: it is created again, empty; check its ACL"
             group.trust.note([Loss(txn.time_ms, text, [])])
@@ -158,5 +158,5 @@ def _copy_acl(
         state.touch(path, znode)
         znode.pzxid = txn.zxid  # so that no earlier listing is validated
         if path in acls and (is_new or group.trust.doubt or acls[path][0] > znode.aversion):
-            state.give_acl(znode, state.acls.find(acls[path][1]))
+            state.give_acl(path, znode, state.acls.find(acls[path][1]))
             znode.aversion = acls[path][0]

@@ -53,6 +53,9 @@ def replace(state: State, path: bytes, new: Znode) -> None:
         state.capture.keep_children(path, new)
     if state.quotas is not None:  # a deleted quota may still be counted, for when it is set again
         state.quotas.replace(state, path, old, new.data, is_undo=True)
+    if state.policy_quotas is not None:
+        state.policy_quotas.count(path, old, -1)
+        state.policy_quotas.count(path, new, 1)
     if isinstance(old, ObjectZnode) != isinstance(new, ObjectZnode):
         state.note_children(old)
     new.children, new.folded = old.children, old.folded
