@@ -238,8 +238,10 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.NO_CHILDREN_FOR_EPHEMERALS: (EphemeralParent, "its parent is ephemeral"),
     ErrorCode.QUOTA_EXCEEDED: (
         QuotaExceeded,
-        "a quota would be exceeded, or the cluster's data_max, or 100,000 ephemerals of a session; "
-        "delete data, or ask an operator for more room (quorate access show lists the quotas)",
+        (
+            "a quota would be exceeded, or the cluster's data_max, or 100,000 ephemerals of a "
+            "session; delete data, or ask an operator for more room (see quorate access show)"
+        ),
     ),
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),
 }

@@ -17,7 +17,7 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_move
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree import merging
-from quorate.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, read_acl
+from quorate.tree.acl import ADMIN, CREATE, DELETE, READ, WRITE, Identities, read_acl
 from quorate.tree.footprint import (
     OBJECT_FACTOR,
     SEQUENCE_BYTES,
@@ -174,7 +174,7 @@ def _read_parts(reader: Reader, opcode: int) -> list[Part]:
 
 def _count_parts(growth: Growth, state: State, session: Session | None, parts: list[Part]) -> None:
     sizes: dict[bytes, int] = {}  # as the earlier parts leave them
-    identities = () if session is None else session.identities
+    identities: Identities = () if session is None else session.identities
     for part in [part for part in parts if not _is_machines_record(session, part.path)]:
         path = part.path
         znode = state.znodes.get(path)

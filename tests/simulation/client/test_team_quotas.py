@@ -14,7 +14,9 @@ from quorate.objects.shipped import Queue, Semaphore
 from quorate.protocol.access import UNLIMITED, Allowance
 from quorate.tree import policy_quotas
 from quorate.tree.state import check_state
+from quorate.tree.tree import Tree
 from support.mutants import catches
+from support.object_replicas import host_with
 from support.teams import WITH_OPERATOR, set_policy, two_teams
 from support.virtual_time import in_virtual_time, until
 
@@ -54,6 +56,9 @@ async def _grow_together(cluster, cls):
         puts = [each.put(bytes(500)) for _ in range(60) for each in handles]
         answers = await asyncio.gather(*puts, return_exceptions=True)
         assert isinstance(answers[-1], quorate.QuotaExceeded)
+        copy = Tree(host=host_with(Queue, Semaphore, Pile))
+        copy.restore(cluster.tree().snapshot())
+        assert copy.state.usage() == cluster.tree().state.usage()
         await asyncio.sleep(3)
         assert 0.95 * LIMIT < cluster.tree().state.usage()[b"/a"].size_bytes < 1.04 * LIMIT
 
@@ -116,3 +121,14 @@ async def test_a_quota_follows_its_subtree(cluster):
         await until(lambda: cluster.tree(1).state.usage()[b"/a"].znodes <= 1)
         with pytest.raises(quorate.QuotaExceeded):
             await a.create("/a/y")
+
+
+@in_virtual_time(groups=2, **OPTIONS)
+async def test_each_group_counts_its_part_of_a_spread_subtree(cluster):
+    """Both have the top."""
+    async with limited(cluster, znodes=5) as (ops, a):
+        await a.create("/a/first")
+        await ops.spread("/a")
+        await asyncio.sleep(5)
+        await asyncio.gather(*(a.create(f"/a/{n}") for n in range(40)), return_exceptions=True)
+        assert len(await a.children("/a")) == 8

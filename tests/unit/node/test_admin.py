@@ -68,6 +68,23 @@ def test_pages() -> None:
     run(story)
 
 
+def test_with_teams_only_those_who_may_read_data_get_metrics_with_paths(tmp_path) -> None:
+    """The page stays public."""
+
+    async def story() -> None:
+        path, token = tmp_path / "tokens", "t" * 40
+        path.write_text(f"ops:{token}\n")
+        path.chmod(0o600)
+        pages = AdminPages(dict, str, lambda: "nameless", gate=Gate(tokens=TokenFile(path)))
+        with_token = get("/metrics")[:-2] + f"Authorization: Bearer {token}\r\n\r\n".encode()
+        pages.has_teams, pages.metrics_with_paths = lambda: True, lambda: "named"
+        async with listening(pages.connect) as port:
+            assert (await ask(port, get("/metrics"), STRANGER))[2] == b"nameless"
+            assert (await ask(port, with_token))[2] == b"named"
+
+    run(story)
+
+
 def test_garbage_and_oversized_heads_are_refused() -> None:
     """What is no HTTP, or a head without end, gets an error and costs bounded memory."""
 

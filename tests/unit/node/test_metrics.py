@@ -1,6 +1,7 @@
 """The page for Prometheus: its format, and that every declared metric is on it."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from quorate.node.admin.metric_catalogue import METRICS, SECTIONS, MetricSources
 from quorate.node.admin.process_usage import read_process_usage
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.prometheus import Metric, render
+from quorate.protocol.access import UNLIMITED, Allowance
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.storage.store import StoreStatistics
 
@@ -154,3 +156,14 @@ def test_a_metric_with_a_misleading_name_cannot_be_declared(wrong: tuple[str, An
     """Counters end in _total and nothing else does."""
     with pytest.raises(AssertionError):
         Metric(*wrong, "X.", lambda _: 1)
+
+
+def test_quotas_are_named_only_on_request(tmp_path: Path) -> None:
+    """Everybody sees how full the fullest is; an absent limit has no series."""
+    quotas, usage = {b"/shop": Allowance(1_000, UNLIMITED)}, {b"/shop": Allowance(901, 7)}
+    sources = replace(node(tmp_path), quotas=quotas, usage=usage)
+    public, whole = (render(METRICS, replace(sources, shows_paths=it)) for it in (False, True))
+    assert "shop" not in public
+    assert "quorate_quota_fullest_ratio 0.9\n" in public
+    assert 'quorate_quota_bytes{path="/shop"} 901\n' in whole
+    assert "quorate_quota_max_znodes{" not in whole

@@ -356,6 +356,7 @@ def test_a_write_right_behind_its_login_keeps_the_cap():
     trio = _full_and_granted_to_a()
     server, connection = trio.clients[2]
     frames = wire.auth("digest", b"a:pw-a").frame(-4) + wire.create(b"/locks/x").frame(1)
+    trio.output = b""
     server.client_received(connection, frames)
-    trio.pass_ms(100)
-    assert wire.decode_reply(trio.output[-20:]).error == FULL
+    trio.pass_ms(600)
+    assert wire.decode_reply(trio.output[20:]).error == FULL

@@ -119,11 +119,11 @@ def test_a_prepared_transaction_keeps_its_room(is_commit):
     """Also after a snapshot; and it commits although the limit has been lowered."""
     space, txn = Namespace(Tree(), Tree()), TransactionId(2, 7, 1)
     space.create(b"/a", b"/a/b")
-    tree, caller = space.trees[1], space.callers[1]
+    tree, caller = space.trees[1], space.clients[1]
     limit(tree, {b"/a": Allowance(UNLIMITED, 3)})
-    caller.ask(prepare(txn, [wire.create(b"/a/b/c")]))
-    assert caller.ask(wire.create(b"/a/d")).error == FULL
+    caller.send(prepare(txn, wire.create(b"/a/b/c")))
+    assert caller.send(wire.create(b"/a/d")).error == FULL
     assert restored(tree).state.usage() == tree.state.usage()
     limit(tree, {b"/a": Allowance(0, 0)})
-    caller.ask(finish(txn, is_commit=is_commit))
+    caller.send(finish(txn, commit=is_commit))
     assert tree.state.usage()[b"/a"].znodes == 2 + is_commit

@@ -46,7 +46,7 @@ class MetricSources:
         dns_queries: counts by result.
         is_started_under_repair: its directory was damaged or reverted at the start.
         quotas, usage: the limits of the access policy, and this group's use of them.
-        shows_paths: the caller may read data, so labels may name znodes.
+        shows_paths: labels may name znodes.
     """
 
     status: dict[str, Any]
@@ -275,16 +275,16 @@ _CLIENTS = (
            "Usage of the fullest quota of the access policy, as a part of its limit.",
            _fullest_quota),
     Metric("quorate_quota_bytes", "gauge",
-           "Bytes counted for a quota of the access policy; only for callers who may read data.",
+           "Bytes counted for a quota of the access policy; not public once grants count.",
            lambda p: _by_path(p, p.usage, "size_bytes"), ("path",)),
     Metric("quorate_quota_max_bytes", "gauge",
-           "That quota's limit on bytes; only for callers who may read data.",
+           "That quota's limit on bytes; not public once grants count.",
            lambda p: _by_path(p, p.quotas, "size_bytes"), ("path",)),
     Metric("quorate_quota_znodes", "gauge",
-           "Znodes counted for a quota of the access policy; only for callers who may read data.",
+           "Znodes counted for a quota of the access policy; not public once grants count.",
            lambda p: _by_path(p, p.usage, "znodes"), ("path",)),
     Metric("quorate_quota_max_znodes", "gauge",
-           "That quota's limit on znodes; only for callers who may read data.",
+           "That quota's limit on znodes; not public once grants count.",
            lambda p: _by_path(p, p.quotas, "znodes"), ("path",)),
     Metric("quorate_cuts_total", "counter",
            "Cuts for clients' snapshots that this node has applied.",

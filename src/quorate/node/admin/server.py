@@ -56,6 +56,7 @@ class AdminPages:
         gate: who may ask for what; None: as with the default settings.
 
     Attributes:
+        metrics_with_paths: in place of ``metrics``, unless paths are hidden from the caller.
         more: further pages, by path. Give each its class in ``access.py``.
         below: further pages, by path prefix; each ends in a slash.
         has_teams: whether the tree's access policy is enabled.
@@ -71,7 +72,7 @@ class AdminPages:
     ) -> None:
         self._status = status
         self._why_not_ready = why_not_ready
-        self._metrics = metrics
+        self._metrics = self.metrics_with_paths = metrics
         self.gate = gate or Gate()
         self.has_teams: Callable[[], bool] = lambda: False
         self.more: dict[str, Page] = {}
@@ -103,7 +104,8 @@ class AdminPages:
             status = self._status()
             return json_answer(200, without_paths(status) if hides_paths else status)
         if path == "/metrics":
-            return 200, CONTENT_TYPE, self._metrics().encode()
+            metrics = self._metrics if hides_paths else self.metrics_with_paths
+            return 200, CONTENT_TYPE, metrics().encode()
         if path == "/ready" and (reason := self._why_not_ready()):
             return 503, "text/plain; charset=utf-8", f"not ready: {reason}\n".encode()
         return 200, "text/plain", b"ok\n"
