@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.protocol import job_record
+from quorate.protocol import cache_layout, job_record
 from quorate.tree.paths import parent_of
 from quorate.tree.znode import ObjectZnode
 
@@ -59,7 +59,7 @@ def share_of_create(path: bytes, data_bytes: int, *, is_transient: bool) -> int:
     if data_bytes > LOCK_DATA_BYTES_MAX or not (is_transient or is_marker):
         return NO_RESERVE
     # A team's caches take a lock for each path, and must leave room for its other locks.
-    return HALF_RESERVE if path.find(b"/__caches__/") > 0 else WHOLE_RESERVE
+    return HALF_RESERVE if path.find(cache_layout.FOLDER + b"/") > 0 else WHOLE_RESERVE
 
 
 def share_of_set(path: bytes, data_bytes: int) -> int:
