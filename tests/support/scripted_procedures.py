@@ -95,6 +95,9 @@ class Script:
     def of(self, opcode):
         return [each for each in self.sent if each.opcode == opcode]
 
+    def sign(self, _home, number):
+        return number
+
     def spawn(self, procedure):
         run = [self.now_ms, procedure, None, []]
         self._runs.append(run)

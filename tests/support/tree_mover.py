@@ -6,12 +6,11 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from quorate.client.core.requests import Kind
 from quorate.client.core.routing.mover import Mover
 from quorate.client.core.routing.procedure import Await, Pause, Procedure, SessionIn
 from quorate.client.errors import error_of
 from quorate.protocol.shards import ShardMap
-from quorate.protocol.zookeeper import REPLY_HEADER
+from quorate.protocol.zookeeper import REPLY_HEADER, WRITES
 from quorate.protocol.zookeeper_client import Part
 
 
@@ -30,6 +29,9 @@ class TreeMover:
         self.rng, self.now_ms, self.result = random.Random(1), 0, None
         self.mover = Mover(self, source, slice_bytes)
         self._spawned: list[Procedure[Any]] = []
+
+    def sign(self, _home: int, number: int) -> int:
+        return number
 
     def spawn(self, work: Procedure[None]) -> None:
         """It runs to its end before the mover's next step."""
@@ -83,7 +85,7 @@ class TreeMover:
 
     def _answer(self, group: int, request: Any) -> Any:
         supervisor, part = self._supervisors[group], Part(request.opcode, request.body)
-        reply = supervisor.ask(part) if request.kind is Kind.READ else supervisor.send(part)
+        reply = supervisor.send(part) if part.opcode in WRITES else supervisor.ask(part)
         if reply.error:
             return error_of(reply.error, request.name, request.path)
         return request.decode(

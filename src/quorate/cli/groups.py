@@ -25,7 +25,7 @@ from quorate.cli.summary import ClusterStatus
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Groups, connect
 from quorate.client.core.routing import messages
-from quorate.client.errors import AuthFailed
+from quorate.client.errors import AuthFailed, NoAuth
 from quorate.client.hosts import read_hosts
 from quorate.errors import DidNotHappen, QuorateError
 from quorate.printable import printable
@@ -38,6 +38,10 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 _SHOW_TIMEOUT_MS = 3_000
 _LISTED_MAX = 20
 _LOSSES_SHOWN_SECONDS = 7 * 86_400
+_ONLY_GRANTED = (
+    "the access policy shows this login only the shards of its grants; log in as a superuser to "
+    "see all shards, open transactions and machines"
+)
 
 _HELP = """Show the groups that share one namespace, and choose which of them own a path.
 
@@ -120,7 +124,10 @@ async def _read(group: _Group, auth: tuple[str, str] | None, tls: ssl.SSLContext
         if (told := client._engine.core.layout) is not None:  # noqa: SLF001
             group.namespace = told.namespace
         if group.number == 1:
-            group.on_machines = await read_machines(client)
+            try:
+                group.on_machines = await read_machines(client)
+            except NoAuth:
+                group.notes.append(_ONLY_GRANTED)
 
 
 def _newest(groups: list[_Group]) -> Groups | None:
@@ -255,6 +262,8 @@ def _show(report: dict[str, Any]) -> None:
     for each in report["moves"]:
         click.echo(printable(f"  {each['text']}"))
     _show_losses(report["losses"])
+    if not transactions and _ONLY_GRANTED in groups[0]["notes"]:
+        return
     click.echo()
     if transactions:
         columns = ("transaction", "home", "state", "age", "locks")

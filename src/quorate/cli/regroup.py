@@ -47,7 +47,9 @@ _NAME_SECOND: Final = (
 )
 _LOST_ACLS: Final = (
     "Their ACLs are lost too. If any was private, stop the programs that use it until you have "
-    "created it again; they would create it with their own ACL, which is open by default"
+    "created it again; they would create it with their own ACL, which is open by default. "
+    "Grants still cover the paths; run `quorate access grant` again for each granted path that is "
+    "lost, since its team cannot create it"
 )
 _LINE_SECONDS: Final = 2.0
 _DAY_MS: Final = 86_400_000

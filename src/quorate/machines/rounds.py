@@ -110,7 +110,7 @@ class Overview(NamedTuple):
 
 
 def overview(context: Context) -> Procedure[Overview | None]:
-    """Read the records, which any client may; None if these groups are not run by machines."""
+    """Read the records; None if these groups are not run by machines."""
     reads = _read(requests.sync, TOP) + _read(requests.get, PLAN, COORDINATOR)
     _, plan, term = yield from _ask(context, *reads)
     if plan is None:

@@ -35,6 +35,7 @@ its header, and so has a multi. The error of a single part is in the results, as
 from __future__ import annotations
 
 from enum import IntEnum
+from hashlib import sha256
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -64,6 +65,9 @@ SPREAD: Final = 0
 STAT_CURSOR: Final = b"stat"
 """In ``list``: asks for a last page without names, for the sake of its Stat and map version."""
 
+NUMBER_BITS: Final = 37
+_SIGNED: Final = 3 << 61  # above the numbers of earlier releases
+
 _ID: Final = Struct(">iqq")
 
 
@@ -73,7 +77,7 @@ class TransactionId(NamedTuple):
     Attributes:
         home: the group that decides it.
         session: the client's commit session there; no other may send the ``decide``.
-        number: unique in that session.
+        number: unique in that session; under an access policy it is ``signed``.
     """
 
     home: int
@@ -81,9 +85,29 @@ class TransactionId(NamedTuple):
     number: int
 
 
+def signed(number: int, password: bytes) -> int:
+    """A number of ``NUMBER_BITS`` with a tag that only the owner of this commit session can make.
+
+    Any team can prepare any id, whose home then records it as aborted, and in the end all lower
+    ones too. Signed numbers are out of that reach: they are secret, and above all others.
+    """
+    tag = int.from_bytes(sha256(b"quorate transaction\0" + password).digest()[:3], "big")
+    return _SIGNED | tag << NUMBER_BITS | number
+
+
+def unsigned(number: int) -> int:
+    """A transaction's number without its tag, as it may be shown."""
+    return number % (1 << NUMBER_BITS) if number >= _SIGNED else number
+
+
+def is_forged(number: int, password: bytes) -> bool:
+    """Whether a number is signed, but not with this password."""
+    return number >= _SIGNED and number != signed(unsigned(number), password)
+
+
 def name_of(txn: TransactionId) -> str:
     """What logs and status pages call a transaction."""
-    return f"{txn.home}-{txn.session:x}-{txn.number}"
+    return f"{txn.home}-{txn.session:x}-{unsigned(txn.number)}"
 
 
 def encode_id(txn: TransactionId) -> bytes:

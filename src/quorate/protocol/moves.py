@@ -205,6 +205,7 @@ class Slice(NamedTuple):
         is_final: nothing is left, and nothing can change under the seal.
         map_version, top: for the hand-over.
         znodes, data: how many there are, and what the target has to stage.
+        policy_version: of the source's access policy; left out if it has none.
     """
 
     refusal: str
@@ -215,13 +216,15 @@ class Slice(NamedTuple):
     top: bytes
     znodes: int
     data: bytes
+    policy_version: int = 0
 
 
 def encode_slice(each: Slice) -> bytes:
     """Encode a slice."""
     head = encode_buffer(each.refusal.encode()) + bytes([each.is_walked]) + INT.pack(each.changed)
     middle = bytes([each.is_final]) + LONG.pack(each.map_version) + encode_buffer(each.top)
-    return head + middle + INT.pack(each.znodes) + encode_buffer(each.data)
+    policy = LONG.pack(each.policy_version) if each.policy_version else b""
+    return head + middle + INT.pack(each.znodes) + encode_buffer(each.data) + policy
 
 
 def restored_row(zxid: int) -> bytes:
@@ -241,7 +244,8 @@ def split_restored(data: bytes) -> tuple[int, bytes]:
 def read_slice(reader: Reader) -> Slice:
     """Decode a slice."""
     head = (_text(reader), reader.boolean(), reader.int32(), reader.boolean())
-    return Slice(*head, reader.int64(), reader.string(), reader.int32(), reader.string())
+    body = (reader.int64(), reader.string(), reader.int32(), reader.string())
+    return Slice(*head, *body, reader.int64() if reader.at < reader.end else 0)
 
 
 class Sweep(NamedTuple):

@@ -13,7 +13,7 @@ report in place of the roster; an earlier release ignores the body.
     install     shard map | directory | acls
 
     report      int doubt | buffer namespace | rank | reach | long ballot | int groups heard
-                | boolean is pledged | boolean withholds | boolean is moving
+                | boolean is pledged | boolean withholds | boolean is moving | long policy version
                 | if whole: shard map | next map | int its home | acls | losses
     rank        int last group | long map version
     acls        int count | (string path | int aversion | buffer ACL) ...
@@ -102,6 +102,7 @@ class GroupReport(NamedTuple):
         withholds: it still waits for the leases from before its restore.
         is_moving: it takes part in a move.
         is_released: it runs an earlier release or a lower level, and cannot reconcile.
+        policy_version: of its access policy; 0 if it has none.
     """
 
     doubt: int
@@ -115,6 +116,7 @@ class GroupReport(NamedTuple):
     is_moving: bool
     details: Details
     is_released: bool = False
+    policy_version: int = 0
 
 
 def shard_of(loss: Loss) -> bytes:
@@ -224,6 +226,7 @@ def encode_report(report: GroupReport, *, is_whole: bool) -> bytes:
     rows += (encode_rank(report.rank), encode_rank(report.reach), LONG.pack(report.ballot))
     rows.append(INT.pack(report.groups_heard))
     rows.append(bytes([report.is_pledged, report.withholds, report.is_moving]))
+    rows.append(LONG.pack(report.policy_version))
     if is_whole:
         shards, next_shards, home, acls, losses = report.details
         rows += (encode_map(shards), encode_map(next_shards), INT.pack(home))
@@ -240,8 +243,8 @@ def read_report(reader: Reader) -> GroupReport:
         return GroupReport(0, inner.string(), rank, rank, 0, 0, False, False, False, details, True)
     head = (reader.int32(), reader.string(), read_rank(reader), read_rank(reader), reader.int64())
     facts = (reader.int32(), reader.boolean(), reader.boolean(), reader.boolean())
-    details = only_map(NO_MAP)
+    policy_version, details = reader.int64(), only_map(NO_MAP)
     if reader.at < reader.end:
         maps = (read_map(reader), read_map(reader), reader.int32())
         details = Details(*maps, read_acls(reader), read_losses(reader))
-    return GroupReport(*head, *facts, details)
+    return GroupReport(*head, *facts, details, False, policy_version)

@@ -6,7 +6,7 @@ below it. The root group owns ``/``. Each group has a ``/zookeeper`` of its own.
     shard map   long version | buffer groups | int last group
                 | int count | (string top | int group | buffer ranges) ...
     layout      int group | buffer namespace | directory | shard map
-                | unless 0 and the last: long restored zxid | if the map is partial: strings scope
+                | unless 0 and the last: long restored zxid | under an access policy: strings scope
 
 A node of a group appends its layout to the reply to ``negotiate``. When that changes, it sends
 each connection that has negotiated an event of type ``LAYOUT_EVENT`` with the layout for a path,
@@ -162,7 +162,7 @@ class ShardMap:
 
     def completed(self, scope: Scope | None, known: ShardMap) -> ShardMap:
         """This partial map, with the rows that ``known`` has outside its scope."""
-        if scope is None:
+        if scope is None or _ROOT in scope:
             return self
         placed, spread, groups = dict(self.placed), dict(self.spread), set(self.groups)
         for top, owner in known.placed.items():

@@ -66,6 +66,7 @@ class Credentials:
         subject: of its certificate; empty for none.
         identities: those it has proved, in order, excluding its address.
         is_admitted: it has authenticated with a required scheme, or none is required.
+        needs_secret: it has called itself a supervisor, so only the groups' secret admits it.
         exchange: the SASL challenge it has to answer.
         confirmation: SASL ``rspauth``, which proves that this node knows the password too.
         file_users: the SASL users whose password it has proved by the node's file.
@@ -78,6 +79,7 @@ class Credentials:
         "file_users",
         "identities",
         "is_admitted",
+        "needs_secret",
         "refusal",
         "subject",
     )
@@ -86,6 +88,7 @@ class Credentials:
         self.subject = ""
         self.identities: dict[Identity, None] = {}
         self.is_admitted = is_admitted
+        self.needs_secret = False
         self.exchange: Exchange | None = None
         self.confirmation = b""
         self.file_users: tuple[str, ...] = ()
@@ -219,7 +222,7 @@ class Authenticator:
             return ()
         known.update(proved)
         if any(scheme in self._settings.required_schemes for scheme, _ in proved):
-            credentials.is_admitted = True
+            credentials.is_admitted |= not credentials.needs_secret
         return tuple(proved)
 
 

@@ -118,6 +118,7 @@ class OtherGroup(NamedTuple):
     last_group: int
     map_version: int
     ballot: int = 0
+    policy_version: int = 0
 
 
 Control: TypeAlias = (

@@ -58,4 +58,13 @@ def describe_suspicion(state: State, heard: list[OtherGroup]) -> str:
         return (
             f"the other groups reconcile without group {group.number}, and may write it off{_SEE}"
         )
+    return describe_old_policy(state, heard)
+
+
+def describe_old_policy(state: State, heard: list[OtherGroup]) -> str:
+    """The same for its access policy, which may grant what has been revoked since."""
+    group, version = state.group, state.gate.policy.version
+    for each in heard:
+        if group and each.namespace == group.namespace and each.policy_version > version:
+            return "another group has a newer access policy than this node"
     return ""

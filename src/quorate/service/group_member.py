@@ -30,7 +30,7 @@ from quorate.service.client import Client
 from quorate.service.connections import Connections
 from quorate.service.controls import OtherGroup
 from quorate.service.group_client import GroupClient
-from quorate.service.group_doubts import describe_doubt, describe_suspicion
+from quorate.service.group_doubts import describe_doubt, describe_old_policy, describe_suspicion
 from quorate.service.settings import ServiceSettings
 from quorate.tree.cuts import cut
 from quorate.tree.group import reconciling
@@ -56,6 +56,10 @@ _NOT_ADDED: Final = "its group waits for `quorate groups add`, or for other rest
 def namespace_of(secret: bytes) -> bytes:
     """What tells the groups that are founded with this secret from others."""
     return sha256(b"quorate namespace\0" + secret).digest()[:NAMESPACE_BYTES]
+
+
+def _is_of_supervisor(password: bytes) -> bool:
+    return password == OWN_SUPERVISOR or password.endswith(SUPERVISOR_SUFFIX)
 
 
 class GroupMember:
@@ -95,6 +99,8 @@ class GroupMember:
         """Note the word of another group. A foreign one stops only a node that has just started."""
         if other not in self.heard and (not self._has_started or self._is_sibling(other)):
             self.heard = [*self.heard[-GROUPS_MAX:], other]
+            if describe_old_policy(self._tree.state, [other]):
+                self._close_refused()
 
     def tick(self, now_ms: int, *, has_leader: bool) -> None:
         """End the start in time, and the connections that a new doubt excludes."""
@@ -109,9 +115,12 @@ class GroupMember:
         group = self._tree.state.group
         if group is not None and group.trust.doubt != self._doubt:
             self._doubt = group.trust.doubt
-            for client in list(self._connections.clients.values()):
-                if client.session and (why_not := self.why_refused(client.session.password)):
-                    self._connections.close(client, "this node is not in its group", why_not)
+            self._close_refused()
+
+    def _close_refused(self) -> None:
+        for client in list(self._connections.clients.values()):
+            if client.session and (why_not := self.why_refused(client.session.password)):
+                self._connections.close(client, "this node is not in its group", why_not)
 
     def _is_sibling(self, other: OtherGroup) -> bool:
         group = self._tree.state.group
@@ -119,18 +128,25 @@ class GroupMember:
 
     def why_refused(self, password: bytes, *, is_read_only: bool = False) -> str:
         """Why a client gets no session, or empty. A supervisor shows the secret only later."""
-        if password == OWN_SUPERVISOR or password.endswith(SUPERVISOR_SUFFIX):
+        if _is_of_supervisor(password):
             return self.why_misplaced()
         reason = self.why_not_serving(is_read_only=is_read_only)
         return reason or (_NOT_ADDED if self.awaits_adding else "")
+
+    def needs_secret(self, password: bytes) -> bool:
+        """Whether this client passes doubts, and could so outlive a revocation of its grants."""
+        state = self._tree.state
+        is_exempt = state.group is not None and _is_of_supervisor(password)
+        return is_exempt and (state.is_gated or bool(self.why_refused(b"")))
 
     def why_not_serving(self, *, is_read_only: bool = False) -> str:
         """What is wrong with this node's settings, or with its group; empty if nothing is."""
         group, reason = self._tree.state.group, self.why_misplaced()
         if reason or group is None:
             return reason
-        heard = [] if is_read_only else self.heard  # such a session accepts that its node lags
-        return describe_doubt(group) or describe_suspicion(self._tree.state, heard)
+        if is_read_only:  # such a session accepts that its node's data lags
+            return describe_doubt(group) or describe_old_policy(self._tree.state, self.heard)
+        return describe_doubt(group) or describe_suspicion(self._tree.state, self.heard)
 
     @property
     def is_suspect(self) -> bool:

@@ -117,6 +117,8 @@ class Handshakes:
             request.timeout_ms, is_own_client=is_own
         )
         self._connections.handshake_due_ms.pop(client.number, None)
+        if self._group.needs_secret(request.password):
+            client.credentials.needs_secret, client.credentials.is_admitted = True, False
         seen = request.last_zxid_seen
         is_read_only = self._availability.read_only.accepts(request, self._tree.zxid)
         if why_not := self._group.why_refused(request.password, is_read_only=is_read_only):

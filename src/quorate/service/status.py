@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.protocol.groups import name_of
+from quorate.protocol.groups import name_of, unsigned
 from quorate.protocol.reconciling import Doubt, loss_fields
 from quorate.protocol.shards import founding_map
 from quorate.replication.counters import ReplicaStatistics
@@ -71,6 +71,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
     transactions = [
         {
             **each.txn._asdict(),
+            "number": unsigned(each.txn.number),
             "id": name_of(each.txn),
             "age_ms": max(0, each.age_ms),
             "state": "committed" if each.others else "prepared",
@@ -95,6 +96,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "awaits_others": service.group.awaits_adding,
         "losses": [loss_fields(each) for each in group.trust.losses],
         "map_version": group.shards.version,
+        "policy_version": service.tree.state.gate.policy.version,
         "ballot": group.trust.ballot,
         "shards": len(group.shards.placed) + len(group.shards.spread),
         "transactions": transactions,

@@ -18,6 +18,7 @@ _Value = TypeVar("_Value")
 
 ROOT: Final = b"/"
 SYSTEM: Final = b"/zookeeper"
+MACHINES: Final = b"/zookeeper/machines"
 CONFIG: Final = b"/zookeeper/config"
 
 _PLAIN: Final = bytes(range(0x20, 0x2E)) + bytes(range(0x30, 0x7F))

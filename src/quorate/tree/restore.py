@@ -163,6 +163,11 @@ def verify_blocks(chunks: Iterable[bytes]) -> int:
     return group
 
 
+def has_policy(chunks: Iterable[bytes]) -> bool:
+    """Whether a snapshot has an access policy; the tree is not built."""
+    return any(payload[0] == KIND_POLICY for _, payload in _read_blocks(chunks))
+
+
 def _read_blocks(chunks: Iterable[bytes]) -> Iterator[tuple[int, bytes]]:
     """Yield the offset and payload of each block, regardless of chunk boundaries."""
     buffer = bytearray()

@@ -21,6 +21,7 @@ from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE, is_own_session
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
 from quorate.replication.log_state import (
+    LEVEL_WITH_ACCESS,
     LEVEL_WITH_COUNTERS,
     LEVEL_WITH_EPHEMERALS_MAX,
     LEVEL_WITH_RECIPE_PATHS,
@@ -28,9 +29,9 @@ from quorate.replication.log_state import (
 from quorate.tree import cache_locks
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.footprint import acl_bytes
-from quorate.tree.group.group import across_shards
+from quorate.tree.group.group import across_shards, is_supervisor
 from quorate.tree.pages import HASH_BYTES
-from quorate.tree.paths import ROOT, is_valid_name, is_valid_path, parent_of
+from quorate.tree.paths import MACHINES, ROOT, is_valid_name, is_valid_path, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reserve import ACL_RESERVE
@@ -212,7 +213,7 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
         parent = state.find(parent_path)
         if parent is None:
             raise Refused(ErrorCode.NO_NODE)
-    if parent.acl is not OPEN_ACL:
+    if parent.acl is not OPEN_ACL and not (path == MACHINES and _is_machine(state, session)):
         require(parent.acl, CREATE, session)
     if flags & _SEQUENTIAL:
         path = b"%b%010d" % (path, parent.sequence)
@@ -259,6 +260,11 @@ def _pass_gate(state: State, session: Session, parent: bytes, path: bytes, flags
         if path in state.znodes:
             raise Refused(ErrorCode.NODE_EXISTS)
     raise Refused(ErrorCode.NO_AUTH)
+
+
+def _is_machine(state: State, session: Session) -> bool:
+    """New machines make their records in a restored tree, whatever ACL ``/zookeeper`` has there."""
+    return state.level >= LEVEL_WITH_ACCESS and is_supervisor(session)
 
 
 def _refuse_hold(state: State, session: Session, path: bytes) -> None:

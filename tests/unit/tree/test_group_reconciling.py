@@ -6,11 +6,14 @@ from functools import partial
 
 import pytest
 
-from quorate.client.core.routing import reconciling, write_off
+from quorate.client.core.routing import policies, reconciling, write_off
 from quorate.client.core.routing.inspector import Inspector
+from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.errors import Conflict, Unreachable
-from quorate.errors import Refused
+from quorate.errors import QuorateError, Refused
+from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.access import no_policy
 from quorate.protocol.directory import Servers
 from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import INT, encode_buffer
@@ -18,6 +21,7 @@ from quorate.protocol.reconciling import Doubt, Step, encode_rank
 from quorate.protocol.shards import roster_path
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.tree.group.reconciling import doubt_founding, doubt_recovery, report
+from quorate.tree.group.revival import revive
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.group_trees import (
@@ -31,6 +35,7 @@ from support.group_trees import (
     prepare,
     reshard,
 )
+from support.mutants import catches
 
 ANN = ("digest", "ann:x")
 
@@ -483,3 +488,89 @@ def test_a_promise_that_only_the_old_nodes_got_does_not_cover_the_map_of_their_r
     with pytest.raises(Refused, match="group 2 is empty or on an old volume"):
         Coordinator(space, 2).check()
     assert space.of(2).trust.doubt == Doubt.BEHIND
+
+
+# ---- the access policy ---------------------------------------------------------------------------
+
+
+def give_policies(space, *versions):
+    for tree, version in zip(space.trees.values(), versions, strict=True):
+        tree.state.set_policy(no_policy()._replace(version=version))
+
+
+def policies_of(space):
+    return [tree.state.gate.policy.version for tree in space.trees.values()]
+
+
+def copies_no_policy(patches):
+    patches.put(policies, "copy", lambda *_: iter(()))
+
+
+@catches(copies_no_policy)
+def test_supervisors_spread_the_newest_policy_within_their_namespace():
+    """A group that is down does not hinder them."""
+    space = Space(5)
+    give_policies(space, 1, 2, 0, 0, 9)
+    space.of(5).namespace = b"else"
+    Coordinator(space, 1, down=[4]).check()
+    assert policies_of(space) == [2, 2, 2, 0, 9]
+
+
+@catches(copies_no_policy)
+def test_a_recovered_group_and_an_heir_have_the_newest_policy_when_they_serve():
+    """No check of the groups comes between."""
+    space = Space(4)
+    space.recover(2, space.save(2))
+    give_policies(space, 1, 0, 2, 0)
+    space.reconcile(lost=[4])
+    assert policies_of(space) == [2, 2, 2, 0]
+
+
+def test_a_new_first_group_serves_only_with_the_policy():
+    """That is the case beside a cluster that has become group 1, too."""
+    space = Space(2)
+    space.mount(2)
+    give_policies(space, 7, 0)
+    with Patches() as patches:
+        copies_no_policy(patches)
+        Coordinator(space, 2).check()
+    assert space.of(2).trust.doubt == Doubt.NEW
+    Coordinator(space, 2).check()
+    assert (space.of(2).trust.doubt, policies_of(space)) == (Doubt.NONE, [7, 7])
+
+
+@pytest.mark.parametrize("finisher", [1, 2])
+@catches(copies_no_policy)
+def test_groups_that_are_restored_together_begin_with_the_newest_policy(finisher):
+    """Either supervisor may finish the pledge."""
+    space = Space(2)
+    give_policies(space, 2, 1)
+    for tree in space.trees.values():
+        revive(tree, b"key", [1, 2], {})
+    context = Coordinator(space, finisher)
+    context.spawn = lambda work: list(context.steps(work))
+    Supervisor(context, finisher).start_due_work(space.of(finisher).pending(5_000))
+    assert (space.of(2).ledger.prepared, policies_of(space)) == ({}, [2, 2])
+
+
+@catches(copies_no_policy)
+def test_a_shard_arrives_after_the_policy_that_its_source_had_at_the_seal():
+    """The policy changes when the copy is almost done."""
+    space = Space(2)
+    space.create(b"/a")
+    rest, _ = space.move_until(b"/a", 2, OpCode.PREPARE)
+    give_policies(space, 5, 0)
+    next(part for _, part in rest if part.opcode == OpCode.DECIDE)
+    assert policies_of(space) == [5, 5]
+
+
+def test_a_group_that_cannot_keep_the_policy_gets_no_shard():
+    """The caller and the supervisor's log say why."""
+    space = Space(2)
+    space.create(b"/a")
+    give_policies(space, 5, 0)
+    space.trees[2].begin_batch(1_000, 2)
+    space.clients[1].do(reshard(b"/a", 2))
+    assert "withdrawn: group 2 is below feature level 3" in space.mover(1).move(b"/a")
+    with pytest.raises(QuorateError, match="group 2 is below feature level 3"):
+        Coordinator(space, 1).check()

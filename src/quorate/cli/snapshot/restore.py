@@ -28,6 +28,7 @@ from quorate.storage.transplant import NewDirectory, Source
 from quorate.tree.group.ledger import Committed
 from quorate.tree.group.reconciling import doubt_restore_alone
 from quorate.tree.group.revival import revive
+from quorate.tree.restore import has_policy
 from quorate.tree.tree import Tree
 
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.
@@ -51,6 +52,11 @@ up. If only one group is lost, restore its members with --alone (docs/backups.md
 _ABOUT_ALONE = """In a machine's directory, that machine starts it.
 Paths that have moved to this group since the backup will be empty, even if the backup has them in
 another group. Keep the backup, to copy them back (docs/groups.md#a-lost-group)."""
+
+_ABOUT_POLICY = (
+    "warning: users, passwords and grants are those of the backup. Repeat every removal, "
+    "revocation and rotation since then; `quorate access show` lists what is in force"
+)
 
 
 @click.command("restore", help=_HELP, short_help="Make a member of a new cluster from FILE.")
@@ -104,6 +110,9 @@ def command(
         with file.open("rb") as checked:
             _, chunks = read_backup(checked, str(file))
             incarnation = before_era_after(newest_in_snapshot(with_data(chunks, file)))
+        with file.open("rb") as checked:
+            if has_policy(split_header(read_backup(checked, str(file))[1])[2]):
+                click.echo(_ABOUT_POLICY, err=True)
         with file.open("rb") as stream:
             head, chunks = read_backup(stream, str(file))
             cluster_id = bytes.fromhex(head.cluster_id)
@@ -144,6 +153,8 @@ def restore_member(
         doubt_restore_alone(tree.state.group)
         key += b"alone"
     else:
+        if tree.state.gate.encoded:
+            click.echo(_ABOUT_POLICY, err=True)
         revive(tree, key, sorted([*manifest["groups"], *manifest["lacks"]]), forgotten)
     header = encode_header(state, applied)
     incarnation = before_era_after(newest_in_snapshot([header]))

@@ -104,6 +104,8 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
             state["quorate.groups.map"] = str(status["group"]["map_version"])
             state["quorate.groups.last"] = str(status["group"]["last_group"])
             state["quorate.groups.numbers"] = ",".join(map(str, status["group"]["groups"]))
+        if policy_version := status["group"].get("policy_version"):
+            state["quorate.groups.policy"] = str(policy_version)
         if ballot := status["group"]["ballot"]:
             state["quorate.groups.ballot"] = str(ballot)
         if ballot or (

@@ -34,6 +34,7 @@ _ONLY_ROOT: Final = (
 _NAMESPACE: Final = re.compile(rb"\nquorate.groups.namespace=((?:[0-9a-f]{2})+)\n")
 _FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.last=(\d{1,3})")
 _BALLOT: Final = re.compile(rb"\nquorate.groups.ballot=(\d{1,19})\n")
+_POLICY: Final = re.compile(rb"\nquorate.groups.policy=(\d{1,19})\n")
 _NUMBER: Final = re.compile(rb"\nquorate.group=(\d{1,3})\n")
 
 
@@ -53,7 +54,7 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
     answers = await asyncio.gather(*asking)
     if settings.empty_data == "lost":
         return _why_not_lost(settings, answers)
-    for address, (_, last_group, version, _), _, _ in answers:
+    for address, (_, last_group, version, _, _), _, _ in answers:
         if 0 < last_group < number <= count:
             return (
                 f"--groups makes group {number} one of the first groups, but {address} was founded "
@@ -134,5 +135,6 @@ async def _ask(group: int, address: Address, context: ssl.SSLContext | None) -> 
         return _Answer(address, OtherGroup(b"", 0, 0), group, found_in)
     known = bytes.fromhex(namespace[1].decode()) if namespace else b""
     ballot = int(promised[1]) if (promised := _BALLOT.search(text)) else 0
-    heard = OtherGroup(known, int(facts[2]), int(facts[1]), ballot)
+    policy_version = int(policy[1]) if (policy := _POLICY.search(text)) else 0
+    heard = OtherGroup(known, int(facts[2]), int(facts[1]), ballot, policy_version)
     return _Answer(address, heard, group, found_in)

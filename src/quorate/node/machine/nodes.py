@@ -213,6 +213,8 @@ class Nodes:
                 said = (await process.communicate())[1].decode(errors="replace").strip()
                 if process.returncode:
                     raise OSError(said)
+                for warning in said.splitlines():
+                    events.MACHINE_RESTORES.log(words=f"group {key.group}: {warning}")
                 shutil.rmtree(path, ignore_errors=True)  # it holds at most a lock
                 sync_path(scratch.rename(path).parent)
             except OSError as error:

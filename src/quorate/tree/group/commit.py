@@ -23,6 +23,7 @@ from quorate.protocol.directory import read_directory
 from quorate.protocol.groups import (
     TransactionId,
     encode_mark,
+    is_forged,
     read_id,
     read_longs,
     read_mark,
@@ -30,6 +31,7 @@ from quorate.protocol.groups import (
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
+from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.tree import cuts
 from quorate.tree.acl import READ
 from quorate.tree.group import (
@@ -191,7 +193,7 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     _drop_outcomes(group, session.session_id, forgotten)
     if txn_id.session != session.session_id or ledger.is_aborted(txn_id):
         raise Refused(ErrorCode.CONFLICT)
-    if len(ledger.committed) >= COMMITTED_MAX:
+    if len(ledger.committed) >= COMMITTED_MAX or not _is_decidable(state, txn_id):
         raise Refused(ErrorCode.CONFLICT)
     caution.admit_step(group, parts)
     if (change := _regroup_in(parts)) is not None:
@@ -306,9 +308,17 @@ def _outcome(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     caution.require_memory(state, group)
     if txn_id in group.ledger.committed:
         return False, b"\1" + encode_mark(group.ledger.committed[txn_id].mark)
-    if txn_id.session in state.sessions:  # else nobody can decide it any more
+    if _is_decidable(state, txn_id):
         group.ledger.record_abort(txn_id)
     return False, b"\0"
+
+
+def _is_decidable(state: State, txn_id: TransactionId) -> bool:
+    """Once this is false, it stays so, and an abort needs no record."""
+    session = state.sessions.get(txn_id.session)
+    if session is None:
+        return False
+    return state.level < LEVEL_WITH_ACCESS or not is_forged(txn_id.number, session.password)
 
 
 def _forget(_state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:

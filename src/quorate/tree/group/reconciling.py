@@ -61,6 +61,7 @@ def report(state: State, group: Group, *, is_whole: bool) -> GroupReport:
         state.withholds,
         group.is_moving,
         Details(group.shards, next_shards, home, acls, trust.losses),
+        policy_version=state.gate.policy.version,
     )
 
 

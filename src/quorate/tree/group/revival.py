@@ -9,10 +9,9 @@ from quorate.protocol.shards import is_within
 from quorate.tree.group.adoption import release_owners
 from quorate.tree.group.backup import add_pledges
 from quorate.tree.group.ledger import Committed
+from quorate.tree.paths import MACHINES
 from quorate.tree.tree import Tree
 from quorate.tree.writes import remove
-
-_MACHINES = b"/zookeeper/machines"
 
 
 def revive(
@@ -38,8 +37,8 @@ def revive(
         {each.owner.incarnation for each in state.sessions.values() if each.standing}
     ):
         release_owners(state, group, move)
-    if _MACHINES in state.znodes:  # these name the old machines
-        for path in sorted([p for p in state.znodes if is_within(p, _MACHINES)], reverse=True):
+    if MACHINES in state.znodes:  # these name the old machines
+        for path in sorted([p for p in state.znodes if is_within(p, MACHINES)], reverse=True):
             state.find(path.rpartition(b"/")[0])
             znode = state.find(path)
             assert znode is not None

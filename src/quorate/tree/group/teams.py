@@ -16,9 +16,9 @@ from quorate.tree.sessions import Session
 
 
 def scope_of(gate: Gate, session: Session) -> Scope | None:
-    """The part of the shard map that a session may know; None for all of it."""
+    """The part of the shard map that a session may know; None unless the policy is enabled."""
     if gate.permits(session, ROOT, READ):
-        return None
+        return (ROOT,) if gate.policy.is_enabled else None
     return tuple(sorted(gate.rights_of(session).grants))
 
 

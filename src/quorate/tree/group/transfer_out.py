@@ -133,7 +133,8 @@ def export(state: State, group: Group, session: Session, reader: Reader) -> byte
         head += restored_row(restored_zxid)
     top = hand_over.encode_top(state, move.path)
     status = (copying.is_walked, len(copying.changed), is_final, group.shards.version)
-    return encode_slice(Slice("", *status, top, len(rows), head + b"".join(rows)))
+    data = head + b"".join(rows)
+    return encode_slice(Slice("", *status, top, len(rows), data, state.gate.policy.version))
 
 
 def is_quiet(group: Group, shard: Shard) -> bool:

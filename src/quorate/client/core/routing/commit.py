@@ -160,7 +160,8 @@ class Committer:
         if len(others) > 1:  # so that a group that is down keeps nothing locked in the rest
             for group in others:
                 yield from _session_in(group, due_ms)
-        txn = TransactionId(home, (yield from _session_in(home, due_ms)), next(self._numbers))
+        session = yield from _session_in(home, due_ms)
+        txn = TransactionId(home, session, self._context.sign(home, next(self._numbers)))
         self._check_is_wanted(caller, expiries)
         began_ms = self._context.now_ms
         answers = yield from _to_each(

@@ -10,9 +10,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.client.core.routing import reconciling
+from quorate.client.core.routing import policies, reconciling
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, raise_if_failed
 from quorate.client.core.routing.reconciling import Answers, Reports, reports_in, step
+from quorate.errors import QuorateError
 from quorate.protocol.directory import NOWHERE
 from quorate.protocol.jute import INT
 from quorate.protocol.reconciling import (
@@ -49,6 +50,7 @@ class Inspector:
         self._listened_ms = context.now_ms + listen_ms
         self._trouble: object = None
         self._trouble_ms = 0
+        self._failure = ""  # why this round has not spread the access policy
 
     def check(self, own: GroupReport, *, is_suspect: bool) -> Procedure[str]:
         """One round; returns what it has done, if anything.
@@ -57,15 +59,28 @@ class Inspector:
             own: the leader's report of its group.
             is_suspect: what that node heard before it had a leader does not fit its group.
         """
+        self._failure = ""
         if is_suspect or own.doubt or own.ballot or not (yield from self._is_in_step(own)):
             answers = yield from reconciling.survey(self._context, own=self._group)
             raise_if_failed(self._group, answers[self._group])
+            yield from self._spread_policy(reports_in(answers))
             if done := (yield from self._mend(answers, is_suspect=is_suspect)):
                 return done
         else:
             self._trouble = None
         yield Pause(WATCH_MS)
+        if self._failure:
+            raise QuorateError(f"the groups differ in their access policy: {self._failure}")
         return ""
+
+    def _spread_policy(self, reports: Reports) -> Procedure[None]:
+        """A group that cannot take it must not keep the others from being checked."""
+        namespace = reports[self._group].namespace
+        siblings = {group: each for group, each in reports.items() if each.namespace == namespace}
+        try:
+            yield from policies.spread(self._context, siblings)
+        except QuorateError as error:
+            self._failure = str(error)
 
     def _is_in_step(self, own: GroupReport) -> Procedure[bool]:
         groups = own.details.shards.groups
@@ -76,6 +91,7 @@ class Inspector:
         while ring and not reports_in(answers):
             watched = [ring.pop(0)]
             answers = yield from reconciling.ask_reports(self._context, watched, is_whole=False)
+        yield from self._spread_policy({**reports_in(answers), self._group: own})
         return all(
             each.is_pledged
             or (each.namespace, each.rank, each.doubt, each.ballot)
@@ -136,6 +152,7 @@ def may_begin(reports: Reports, group: int) -> bool:
     return all(
         (each.namespace, each.rank) == (own.namespace, own.rank)
         and each.details.home != group
+        and each.policy_version <= own.policy_version
         and each.doubt != Doubt.LOST
         and not (group == ROOT_GROUP and (each.is_moving or each.withholds))
         for each in reports.values()

@@ -8,6 +8,7 @@ a higher number; supervisors resolve an open hand-over, and the target deletes t
 Invariants:
     * slices reach the target in the order of their export, and none is left out
     * decide is sent only when the final slice is staged and every other group has prepared
+    * by then no group has an older access policy than the source had at that slice
     * a seal is lifted again if its tail takes longer than ``TAIL_MS`` to copy
 """
 
@@ -20,7 +21,7 @@ from typing import Any, Final, TypeVar
 
 from quorate.client.core.participant import RETRY_MS
 from quorate.client.core.requests import Kind, Request
-from quorate.client.core.routing import messages
+from quorate.client.core.routing import messages, policies
 from quorate.client.core.routing.commit import is_in_doubt
 from quorate.client.core.routing.procedure import (
     Context,
@@ -33,7 +34,7 @@ from quorate.client.core.routing.procedure import (
     raise_if_failed,
 )
 from quorate.client.core.routing.staging import STEP_TIMEOUT_MS, Immovable, Staging
-from quorate.client.errors import BadVersion, ClientClosed, Conflict
+from quorate.client.errors import BadVersion, ClientClosed, Conflict, Unsupported
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol import moves
 from quorate.protocol.groups import SPREAD, TransactionId, encode_id
@@ -88,6 +89,7 @@ class Mover:
         self.txn = _NO_SEAL
         self._move = Move(b"", group, 0, SPREAD, b"")
         self._position = self._noted_ms = self._znodes = self._size_bytes = self._sealed_ms = 0
+        self._policy_version = 0  # that all groups have got during this move
         self._source_ms = 0  # the shortest round trip to this group, whose nodes may be far apart
         self._staging = Staging(context, self._move, slice_bytes)
 
@@ -98,7 +100,7 @@ class Mover:
             if move is None:
                 return ""
             self._move, self._noted_ms = move, self._context.now_ms
-            self._position = self._znodes = self._size_bytes = 0
+            self._position = self._znodes = self._size_bytes = self._policy_version = 0
             self._staging = Staging(self._context, move, self._slice_bytes)
             return (yield from self._carry_out())
         except (BadVersion, Conflict):  # another mover, or another change of the map, came first
@@ -182,6 +184,13 @@ class Mover:
         found = yield from self._ask(OpCode.EXPORT, body, moves.read_slice, Kind.READ)
         if found.refusal:
             raise Immovable(found.refusal)
+        if found.policy_version > self._policy_version:
+            others = [group for group in self._context.shards.groups if group != self._group]
+            try:
+                yield from policies.copy(self._context, self._group, others, Role.MAIN)
+            except Unsupported as error:
+                raise Immovable(str(error)) from None
+            self._policy_version = found.policy_version
         return found
 
     def _import(self, found: Slice) -> Procedure[Slice]:
@@ -212,7 +221,8 @@ class Mover:
         move, groups = self._move, self._context.shards.groups
         home = move.target or move.source
         others = [group for group in groups if group != home]
-        txn = TransactionId(home, (yield from self._session_in(home)), next(self._numbers))
+        session = yield from self._session_in(home)
+        txn = TransactionId(home, session, self._context.sign(home, next(self._numbers)))
         self.txn, is_deciding, prepared = txn, False, []
         self._sealed_ms, asked = self._context.now_ms, [move.source]
         try:

@@ -123,6 +123,10 @@ class Context(Protocol):
         """Whether the client is being closed: finish what is begun, and begin nothing."""
         ...
 
+    def sign(self, home: int, number: int) -> int:
+        """A transaction's number as it is sent, once the commit session at its home is open."""
+        ...
+
     def pin_group(self, group: int) -> None:
         """Take the addresses of this group, if not 0, from the first session alone."""
 

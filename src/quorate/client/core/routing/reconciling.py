@@ -8,6 +8,7 @@ begins again with a higher ballot, which becomes the version of the map.
 Invariants:
     * a sound group keeps every path that it serves
     * a path gets another owner only when no holder at the former one can be sure any more
+    * a group installs the map only after the newest access policy
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from itertools import cycle
 from typing import Final, TypeAlias
 
 from quorate.client.core.requests import Kind, Request
+from quorate.client.core.routing import policies
 from quorate.client.core.routing.map_change import barrier
 from quorate.client.core.routing.procedure import (
     Context,
@@ -200,6 +202,7 @@ def install(
         former = reports[emptied].ballot
         body = _promise(ballot, former, _namespace_of(reports), _harmed(reports, lost))
         yield from _tell(context, unbound, Step.PROMISE, body)
+    yield from policies.spread(context, reports)
     shards = next_map(reports, lost, ballot)
     # The settings of an emptied root may name no other group.
     directory = {

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from quorate.client.core.requests import Kind, Request
-from quorate.client.core.routing import messages, reshard
+from quorate.client.core.routing import messages, policies, reshard
 from quorate.client.core.routing.commit import Committer, Part
 from quorate.client.core.routing.map_change import Report, barrier, no_such_group
 from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send, ask
@@ -19,6 +19,7 @@ from quorate.client.core.routing.siblings import nodes_in
 from quorate.client.errors import ClientClosed, Conflict, TimedOut, as_unknown
 from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
 from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Servers, encode_directory, is_fit
+from quorate.protocol.groups import NUMBER_BITS
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import GROUPS_MAX, ROOT_GROUP, ShardMap, read_map, roster_path
 from quorate.protocol.zookeeper import OpCode
@@ -151,7 +152,8 @@ def _regroup(context: Context, number: int, *, joins: bool) -> Procedure[None]:
     caller = _request("add" if joins else "remove", 0, b"", Kind.WRITE, context.now_ms + STEP_MS)
     caller.deadline_ms = context.now_ms + STEP_MS
     # Its ids must differ from those of the other committers that use these sessions.
-    committer = Committer(context, first_number=1 << 62 | context.rng.randrange(1 << 61))
+    quarter = 1 << (NUMBER_BITS - 2)
+    committer = Committer(context, first_number=quarter + context.rng.randrange(2 * quarter))
     try:
         split = partial(_parts, context, number, joins)
         yield from committer.commit(caller, split, ROOT_GROUP)
@@ -174,6 +176,8 @@ def _parts(context: Context, number: int, joins: bool) -> Procedure[list[Part]]:
         raise _MapChanged
     if joins and number <= shards.last_group:
         raise Refused(f"group {shards.last_group} has been added meanwhile; {_next(shards)}")
+    if joins:
+        yield from policies.copy(context, ROOT_GROUP, [number], Role.MAIN)
     body = encode_buffer(roster_path(number)) + INT.pack(number) + encode_buffer(roster)
     request = _request("regroup", OpCode.REGROUP, body, Kind.WRITE, None)
     return [Part(group, request) for group in sorted({*shards.groups, number})]

@@ -23,7 +23,7 @@ from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Origin, Request, add_watch
 from quorate.client.core.routing.claims import Claims
 from quorate.client.core.routing.dispatch import Dispatch
-from quorate.client.core.routing.procedure import Procedure
+from quorate.client.core.routing.procedure import Procedure, Role
 from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
 from quorate.client.core.routing.watches import Watches
@@ -33,6 +33,7 @@ from quorate.client.errors import ClientClosed
 from quorate.client.values import State
 from quorate.errors import QuorateError
 from quorate.protocol.directory import Directory
+from quorate.protocol.groups import signed
 from quorate.protocol.shards import ShardMap
 
 _CLOSED: Final = State.CLOSED
@@ -115,6 +116,12 @@ class Router:
     def directory(self) -> Directory:
         """The addresses of each group's nodes, in the newest version that any node has sent."""
         return self._sessions.directory
+
+    def sign(self, home: int, number: int) -> int:
+        """A transaction's number as it is sent, once the commit session at its home is open."""
+        core = self._sessions.session_for(home, Role.COMMIT)
+        has_teams = core.layout is not None and core.layout.scope is not None
+        return signed(number, core.password) if has_teams else number
 
     def pin_group(self, group: int) -> None:
         """Take the addresses of this group, if not 0, from the first session alone."""

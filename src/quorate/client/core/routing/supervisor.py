@@ -6,6 +6,7 @@ logs. So it may be killed at any time, and a deposed leader's may run beside the
 Invariants:
     * a prepared transaction is finished only with the outcome that its home has recorded
     * a commit is forgotten only when every other group has acknowledged its finish
+    * a restored group has the access policy of a pledge's home, or a newer one, before its finish
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-from quorate.client.core.routing import commit, messages
+from quorate.client.core.routing import commit, messages, policies
 from quorate.client.core.routing.inspector import LISTEN_MS, Inspector
 from quorate.client.core.routing.mover import SLICE_BYTES, Mover
 from quorate.client.core.routing.procedure import (
@@ -133,9 +134,15 @@ class Supervisor:
     def _resolve(self, txn: TransactionId) -> Procedure[str]:
         """Commit or abort a transaction prepared in this group, as its deciding group says."""
         is_committed, mark = yield from self._outcome(txn)
+        if is_committed:
+            yield from self._before_finish(txn, bytes([self._group]))
         request = messages.finish(txn, (), self._due_ms, commit=is_committed, mark=mark)
         yield from ask(self._group, Role.COMMIT, request)
         return "committed" if is_committed else "aborted"
+
+    def _before_finish(self, txn: TransactionId, groups: bytes) -> Procedure[None]:
+        if not txn.session:  # a pledge: the backup may have met a change of the policy half-way
+            yield from policies.copy(self._context, txn.home, groups, Role.COMMIT)
 
     def _outcome(self, txn: TransactionId) -> Procedure[tuple[bool, int]]:
         """Ask the deciding group whether ``txn`` has committed; no other group may decide."""
@@ -143,6 +150,7 @@ class Supervisor:
 
     def _complete(self, txn: TransactionId, others: bytes, mark: int) -> Procedure[str]:
         """Tell the other groups of a commit that this group decided, then drop its record."""
+        yield from self._before_finish(txn, others)
         answers = yield [
             Send(group, Role.COMMIT, messages.finish(txn, (), self._due_ms, commit=True, mark=mark))
             for group in others
