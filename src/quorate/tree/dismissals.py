@@ -21,7 +21,7 @@ from quorate.protocol.access import Grant, Policy
 from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.tree.acl import DELETE, is_named
-from quorate.tree.logins import OWED, OWES_SASL, PASSWORD, notes_of, user_of
+from quorate.tree.logins import OWED, OWES_SASL, notes_of, user_of
 from quorate.tree.paths import parent_of
 from quorate.tree.rights import UNKNOWN, Rights
 from quorate.tree.sessions import DISMISSED, STAGED, Owner, Session
@@ -42,12 +42,10 @@ def change_policy(state: State, policy: Policy) -> None:
     personal = [each for each in old.grants if each.scheme not in ("world", "ip")]
     revoked = [each for each in personal if old.is_enabled and each not in kept]
     detached: list[tuple[Session, Owner]] = []
-    if dropped or revoked:
+    if affected := dropped | {(each.scheme, each.id) for each in revoked}:
         for session in state.sessions.values():
-            if session.standing < STAGED:
-                users = [
-                    user_of(it) for it in session.identities if it[0] == PASSWORD and it in dropped
-                ]
+            if session.standing < STAGED and not affected.isdisjoint(session.identities):
+                users = [user_of(it) for it in session.identities if it in dropped]
                 is_removed = any(user not in policy.users for user in users)
                 if is_removed or (session.ephemerals and _is_revoked(state, session, revoked)):
                     detached.append((session, dismiss(state, session)))
