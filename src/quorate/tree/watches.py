@@ -32,6 +32,7 @@ from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.gate import Gate
 from quorate.tree.paths import found_above
+from quorate.tree.rights import LOOK_UP
 from quorate.tree.watch_events import DELETED, Watches
 
 _ONE_SHOT: Final = 1
@@ -315,17 +316,41 @@ class ClientWatches(Watches):
         changed = int(EventType.DATA_CHANGED)
         for path in [each for each in self.data if is_within(each, top) and not owns(each)]:
             holders = self._take(self.data, path, in_data=True)
+            holders = self._granted(holders, Kind.DATA, path, path)
             self._tell_moved(holders, changed, path, zxid, acl if path == top else OPEN_ACL)
         listed = [each for each in self.children if is_within(each, top)]
         for path in [each for each in listed if each == top or not owns(each)]:
             holders = self._take(self.children, path, in_data=False)
+            holders = self._granted(holders, Kind.CHILDREN, path, path)
             event_type = int(EventType.CHILDREN_CHANGED)
             self._tell_moved(holders, event_type, path, zxid, acl if path == top else OPEN_ACL)
         for path, holders in list(self.recursive.items()):
             if is_within(top, path):
-                self._tell_moved(holders, changed, top, zxid, acl)
+                told = self._granted(holders, Kind.RECURSIVE, path, top)
+                self._tell_moved(told, changed, top, zxid, acl)
             elif is_within(path, top) and not owns(path):
-                self._tell_moved(holders, changed, path, zxid, OPEN_ACL)
+                told = self._granted(holders, Kind.RECURSIVE, path, path)
+                self._tell_moved(told, changed, path, zxid, OPEN_ACL)
+
+    def _granted(
+        self, holders: dict[Any, int], kind: Kind, path: bytes, moved: bytes
+    ) -> dict[Any, int]:
+        """The watchers of ``path`` that may know of ``moved``; the others hear after a login.
+
+        Even the end of its connection would tell an outsider that the moved path exists.
+        """
+        event = EventType.CHILDREN_CHANGED if kind is Kind.CHILDREN else EventType.DATA_CHANGED
+        granted: dict[Any, int] = {}
+        for watcher, bits in list(holders.items()):
+            if watcher in self.unswept or self.gate.permits(watcher.session, moved, LOOK_UP):
+                granted[watcher] = bits
+            elif bits & _ONE_SHOT:
+                self.arm(kind, path, watcher)
+                self.withhold(kind, path, watcher, int(event))
+            elif not _routes(watcher):
+                lasting = kind if kind is Kind.RECURSIVE else Kind.PERSISTENT
+                self.withhold(lasting, path, watcher, int(EventType.DATA_CHANGED))
+        return granted
 
     def _tell_moved(
         self, holders: dict[Any, int], event_type: int, path: bytes, zxid: int, acl: Acl
@@ -333,8 +358,7 @@ class ClientWatches(Watches):
         for watcher, bits in list(holders.items()):
             if watcher in self.unswept:
                 continue
-            is_own = is_own_session(watcher.session.password)
-            routes = is_own and not getattr(watcher, "is_older", False)
+            routes = _routes(watcher)
             may_read = acl.permits(READ, watcher.session.identities)
             may_read &= self.gate.permits(watcher.session, path, READ)
             if may_read and (bits & _ONE_SHOT or not routes):
@@ -382,3 +406,7 @@ class ClientWatches(Watches):
 def _weight_of(path: bytes) -> int:
     """How much a watch on this path counts against the limits."""
     return 1 + len(path) // _PATH_BYTES
+
+
+def _routes(watcher: Any) -> bool:
+    return is_own_session(watcher.session.password) and not getattr(watcher, "is_older", False)
