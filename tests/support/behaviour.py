@@ -65,7 +65,9 @@ def as_tests(scenario, run, configurations, short="", only=""):
 
     @wraps(scenario)
     def test(clusters, configuration, kind, **fixtures):
-        run(clusters[configuration], kind, fixtures)
+        # Groups are tested with and without an access policy, at the cost of one configuration.
+        is_team = (configuration, kind, only) == ("moved", "blocking", "")
+        run(clusters["moved_team" if is_team else configuration], kind, fixtures)
 
     cases = {}
     for name in configurations:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import tempfile
 import time
 from contextlib import ExitStack
+from functools import partial
 from itertools import count
 from pathlib import Path
 from urllib.parse import quote
@@ -12,8 +14,10 @@ from urllib.parse import quote
 import quorate
 from support.groups import Groups
 from support.harness import PATIENCE, SteadyCluster
+from support.locked_down import lock_down, login, sweep
 from support.ports import HOST, free_ports
 from support.services import STABLE_LEADER_VARIABLES, Ensemble
+from support.wire_sessions import real_link
 
 _HERE = Path(__file__).parent
 OBJECTS = f"{_HERE}/shop.py:Stock,Awkward,{_HERE}/plain_counter.py:Counter,TenCounter,Tables"
@@ -27,11 +31,13 @@ class Configuration:
     """A running cluster. A subclass starts it in ``directory``, and lets ``stack`` stop it.
 
     Attributes:
+        top: of the users' grant; empty without an access policy.
         login: what ``CREATOR_ACL`` gives to the user ann before she adds an identity.
         worker_tls: the context with which workers of actors listen.
     """
 
     servers: str
+    top = ""
     login = ()
     worker_tls = None
 
@@ -72,10 +78,28 @@ class ZooKeeper(Plain):
     system = "zookeeper"
 
 
-class Secured(Configuration):
-    """A node behind TLS that serves only the users ann and bob, in a chroot of several levels."""
+class Team(Configuration):
+    """Tests run in one grant of an access policy. At ``move``, outsiders try their znodes."""
 
+    top = "/teams/büro"  # its length in bytes is another
     login = (quorate.AclEntry(quorate.Permission.ALL, "sasl", "ann"),)
+    _operator: quorate.SyncClient
+
+    def new_root(self) -> str:
+        self._swept = set()
+        return self.top + super().new_root()
+
+    def _sweep(self, root: str, links: dict, logins: dict) -> None:
+        paths = {root, *self._operator.descendants(root)} - self._swept
+        self._swept |= paths
+        if isinstance(self, Moved):  # to save time, one of the names that differ only in numbers
+            paths = {re.sub(r"\d+", "", path): path for path in sorted(paths)}.values()
+        if paths:
+            sweep(links, logins, sorted(paths), [self.top.encode(), b"test-"])
+
+
+class Secured(Team):
+    """A node behind TLS that requires a login."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         import ssl
@@ -84,7 +108,7 @@ class Secured(Configuration):
 
         authority, users = DevAuthority(directory / "certs"), directory / "users"
         users.touch(0o600)
-        users.write_text("ann:password-of-ann\nbob:password-of-bob\n")
+        users.write_text(":".join(login("ops")))
         self._ca, pair = str(authority.own.cert), authority.node(1)
         self.servers = f"{HOST}:{free_ports(1)[0]}"
         self.worker_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -93,11 +117,16 @@ class Secured(Configuration):
             *("--tls-ca", self._ca, "--tls-cert", str(pair.cert), "--tls-key", str(pair.key)),
             *("--client-tls-listen", self.servers, "--client-tls", "on"),
             *("--sasl-users", str(users), "--require-auth", "sasl", "--objects", OBJECTS),
+            *("--superusers", "sasl:ops"),
         ]
         stack.enter_context(SteadyCluster(directory, 1, options)).start()
+        lock_down(self.top, [self.hosts("", "ops")])
+        self._operator = stack.enter_context(quorate.connect_sync(self.hosts("", "ops")))
+        self._link = partial(real_link, self.servers, ssl.create_default_context(cafile=self._ca))
 
-    def new_root(self) -> str:
-        return f"/teams/büro{super().new_root()}"  # its length in bytes is another
+    def move(self, root: str) -> bool:
+        self._sweep(root, {1: self._link}, {login("eve"): True})
+        return False
 
     def hosts(self, root: str, user: str = "ann") -> str:
         address = f"{user}:password-of-{user}@{self.servers}{quote(root)}"
@@ -141,6 +170,25 @@ class Moved(Configuration):
         return len(shards.placed) + len(shards.spread) < 200
 
 
+class MovedTeam(Team, Moved):
+    """The same under an access policy. A client without a login is served, and sweeps too."""
+
+    def __init__(self, directory: Path, stack: ExitStack) -> None:
+        super().__init__(directory, stack)
+        servers = {group: self.groups[group].servers for group in (1, 2)}
+        lock_down(self.top, servers.values(), auth=OPERATOR)
+        self._links = {group: partial(real_link, hosts) for group, hosts in servers.items()}
+
+    def hosts(self, root: str, user: str = "ann") -> str:
+        return f"quorate://{':'.join(login(user))}@{self.servers}{quote(root)}?auth=sasl"
+
+    def move(self, root: str) -> bool:
+        super().move(root)
+        owner = self._operator.group_of(root)
+        self._sweep(root, {owner: self._links[owner]}, {login("eve"): True, None: False})
+        return True
+
+
 class ThreeGroups(Configuration):
     """Clients enter through group 3."""
 
@@ -174,6 +222,7 @@ class Relayed(Configuration):
 EVERYWHERE = {"plain": Plain, "secured": Secured, "moved": Moved}
 """Every test of the suite of behaviour runs on these."""
 KINDS = EVERYWHERE | {"zookeeper": ZooKeeper, "three_groups": ThreeGroups, "relayed": Relayed}
+KINDS["moved_team"] = MovedTeam
 
 
 class Clusters:

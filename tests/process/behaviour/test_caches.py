@@ -7,6 +7,7 @@ import pytest
 import quorate
 from quorate import CREATOR_ACL, READ_ACL
 from quorate.client.core.cache import LOCKS, lock_of
+from quorate.protocol.cache_layout import lock_below
 from support.behaviour import behaviour
 
 PATH = "/app/value"
@@ -15,7 +16,7 @@ PATH = "/app/value"
 async def move(site):
     """The locks of caches lie outside every chroot."""
     await site.move()
-    await site.move(root=LOCKS)
+    await site.move(root=site.cluster.top + LOCKS)
 
 
 async def from_memory(site, cache):
@@ -93,6 +94,8 @@ async def test_conditions_errors_and_plain_writes(site, ann, bob):
 async def test_a_closed_or_dropped_cache_lets_go(site, ann):
     """After its own end or its client's, it serves nothing."""
     outside, lock = await site.connect(root=""), lock_of(f"{site.root}{PATH}".encode())
+    if site.cluster.top:
+        lock = lock_below(site.cluster.top.encode(), lock.encode()).decode()
     await ann.ensure("/app")
     async with ann.cache(PATH) as closed:
         await from_memory(site, closed)

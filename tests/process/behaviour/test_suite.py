@@ -7,6 +7,7 @@ import pytest
 
 import quorate
 from support.behaviour import CLIENTS, behaviour
+from support.configurations import Team
 from support.harness import started
 
 CLIENT_NAMES = ("ann", "bob", "client", "on.client")
@@ -73,7 +74,7 @@ async def test_after_a_move_only_the_other_group_has_the_data(site, ann):
 
 
 def read_as(login, clusters, **options):
-    url = clusters["secured"].hosts("").replace("ann:password-of-ann@", login)
+    url = clusters["secured"].hosts(Team.top).replace("ann:password-of-ann@", login)
     with quorate.connect_sync(url if login else url.replace("auth=sasl&", ""), **options) as client:
         return client.get("/")
 
