@@ -179,3 +179,18 @@ def test_machines_work_when_they_are_locked_down(ops, tmp_path):
         wait_until(lambda: "serves clients in epoch" in new.log("m2"), 2 * PATIENCE, "a replica")
         assert "m2 holds no replica" in ops("groups", "drain", "m2", *tls)
         assert "group 2 is removed" in ops("groups", "remove", 2, *tls)
+
+
+def test_a_restored_cluster_keeps_its_policy_and_passes_it_on_as_group_1(ops, tmp_path):
+    """The restore warns that it is the policy of the backup."""
+    with Cluster(tmp_path / "single", 1, ops.flags) as single:
+        single.start()
+        ops.enter(single.servers, "")
+        ops("access", "enable")
+        ops.save(file := tmp_path / "backup", single.nodes[1].admin_port)
+    with Groups(tmp_path, options=ops.flags, kind=Cluster) as groups:
+        member = ("--id", 1, "--cluster", groups[1].members, "--data", groups.nodes[0].data)
+        assert "grants are those of the backup" in ops("snapshot", "restore", file, *member)
+        groups.start()
+        for number in (2, 1):
+            assert_refused(groups[number], "/")
