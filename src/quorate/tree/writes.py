@@ -198,10 +198,11 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
     if slash < 0 or b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     parent_path = path[:slash] or ROOT
-    if state.is_gated and not path.startswith(session.rights.writable):
-        _pass_gate(state, session, parent_path, path, flags)
-    if owner > 0 and state.is_gated:
-        cache_locks.refuse_common_hold(path)
+    if state.is_gated:
+        if not path.startswith(session.rights.writable):
+            _pass_gate(state, session, parent_path, path, flags)
+        if owner > 0:
+            cache_locks.refuse_common_hold(path)
     group = state.group
     if group is not None:
         group.admit_create(session, parent_path, path, flags & _SEQUENTIAL != 0)
