@@ -102,7 +102,9 @@ async def test_a_refused_holder_lets_its_session_expire(cluster, accept, down, s
         with refused_within(seconds, "'ann'"):
             await ann.create("/a")
         assert not hold.is_sure
-        await bob.lock("/l").acquire(timeout_ms=12_000)
+        assert (ann.state, ann._engine._links) == (State.CLOSED, {})
+        # The leader may dismiss the session just before it expires, which adds a timeout.
+        await bob.lock("/l").acquire(timeout_ms=22_000)
 
 
 @in_virtual_time(**SECURED, groups=2)
