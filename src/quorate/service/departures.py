@@ -4,7 +4,7 @@
 
 Invariants:
     * a connection is closed in the same step in which its session is taken from it
-    * such a session gets a full timeout from then on
+    * such a session gets a full timeout from then on, unless its client has fallen silent
 """
 
 from __future__ import annotations
@@ -107,5 +107,5 @@ class Departures:
     def let_go(self, session: Session, former: Owner) -> None:
         """Close the former connection of a session, and start its last timeout."""
         self._expiry.close_attachment(former, _REASON)
-        self._expiry.tracker.attached(session.session_id, session.timeout_ms)
+        self._expiry.tracker.detached(session)
         self._expiry.tracker.check_rights(self._state, session)

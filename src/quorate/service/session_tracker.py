@@ -129,6 +129,16 @@ class SessionTracker:
             self._clock.watch(session_id, timeout_ms, self._listened_ms)
             self._heard[session_id] = None
 
+    def detached(self, session: Session) -> None:
+        """A session was taken from its client, which gets a full timeout to stop its work.
+
+        One that has missed its pings keeps its timer, which began after its last lease did.
+        """
+        if not self._clock.is_silent(
+            session.session_id, self._listened_ms + session.timeout_ms // 2
+        ):
+            self.attached(session.session_id, session.timeout_ms)
+
     def check_rights(self, state: State, session: Session) -> None:
         """The identities of this session have changed."""
         if self._is_leading:

@@ -21,7 +21,7 @@ from quorate.tree.state import State
 
 _SLICE: Final = 1_000  # sessions and ephemerals per tick: a few milliseconds
 _PAUSE_MS: Final = 1_000  # between two rounds, for each of their slices
-_SPARE_MS: Final = 250  # so that a silent session expires first, and gets no second timeout
+_SPARE_MS: Final = 250  # so that a silent session just expires
 
 
 class Trespassers:
