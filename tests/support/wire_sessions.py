@@ -13,6 +13,7 @@ from quorate.protocol.jute import LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from support.every_request import Probe
 from support.sasl_client import SaslClient
+from support.virtual_time import until
 
 
 @asynccontextmanager
@@ -59,6 +60,7 @@ class WireSession:
     def __init__(self, reader, send):
         self._reader, self._send, self._numbers = reader, send, count(1)
         self.id, self.heard, self.events = 0, [], []
+        self._mark = 0
 
     async def open(self, login=None, *, is_own=True, is_read_only=False):
         """Begin as quorate's client or as ZooKeeper's; ``login`` is for SASL."""
@@ -105,13 +107,12 @@ class WireSession:
         """One request, and its reply."""
         return (await self.ask([Probe((OpCode(opcode),), body)]))[0]
 
-    async def open_view(self):
-        """Make a cut in this group; return its number."""
-        number = 1
-        while True:
-            reply = await self.call(OpCode.CUT, cuts.encode_cut(number, 0))
-            answer = cuts.read_answer(Reader(reply.body))
-            if answer.is_accepted:
-                return number
-            number = answer.mark + 1
-            await asyncio.sleep(answer.retry_ms / 1000)
+    async def open_view(self, wait_ms=0):
+        """Make a cut in this group, as soon as it accepts one; return its number."""
+
+        async def accepted():
+            reply = await self.call(OpCode.CUT, cuts.encode_cut(self._mark + 1, wait_ms))
+            is_accepted, self._mark, _ = cuts.read_answer(Reader(reply.body))
+            return is_accepted and self._mark
+
+        return await until(accepted)

@@ -8,6 +8,7 @@ from functools import partial
 
 import pytest
 
+import quorate
 from quorate.lab.simulation.workloads.groups.namespace import SECRET as GROUPS_SECRET
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue
@@ -290,6 +291,27 @@ async def test_a_watch_hears_of_a_move_only_after_its_login(cluster, kind):
         await wire.log_in(A)
         await wire.call(Op.PING)
         assert [decode_event(frame)[1] for frame in wire.events] == [HOME.encode()]
+
+
+@pytest.mark.long
+@pytest.mark.xfail(reason="all teams share the turns at cuts", raises=quorate.TimedOut)
+@simulated(groups=2)
+async def test_a_team_that_repeats_its_cuts_leaves_another_its_snapshots(cluster):
+    """Long waits make a group rest; docs/groups.md names this limit."""
+
+    async def repeat(wire):
+        while True:
+            await wire.open_view(wait_ms=1_000)
+
+    await lock_down(cluster)
+    async with member(cluster) as ann, session(cluster, login("b")) as wire:
+        cutting = asyncio.ensure_future(repeat(wire))
+        try:
+            await asyncio.sleep(0.1)
+            async with ann.snapshot(timeout_ms=15_000) as then:
+                await then.get("/")
+        finally:
+            cutting.cancel()
 
 
 def without_check(place):
