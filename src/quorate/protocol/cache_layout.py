@@ -16,8 +16,12 @@ from hashlib import sha256
 from typing import Final, NamedTuple
 
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
+from quorate.protocol.recipe_layout import SHARED
 
 FOLDER: Final = b"/__caches__"
+
+FOR_A_WRITER: Final = b"w"
+"""The data of a lock below a TOP that a writer has created; it may use a quota's reserve."""
 
 _HOLD: Final = re.compile(rb"(?:^/__caches__/|/__caches__/_)[0-9a-f]{32}/[^/]+\Z")
 _COMMON_HOLD: Final = re.compile(rb"/__caches__/[0-9a-f]{32}/")
@@ -56,6 +60,12 @@ def is_hold(path: bytes) -> bool:
 def is_common_hold(path: bytes) -> bool:
     """Whether this is the path of a contender for a common lock."""
     return _COMMON_HOLD.match(path) is not None
+
+
+def is_for_a_reader(path: bytes, data_bytes: int) -> bool:
+    """Whether a new znode below ``TOP/__caches__`` is a reader's hold, or a lock made for one."""
+    name = path.rpartition(b"/")[2]
+    return SHARED.encode() in name if is_hold(path) else name[:1] == b"_" and not data_bytes
 
 
 def encode_survey(survey: Survey) -> bytes:

@@ -8,18 +8,30 @@ Invariant: once the policy is enabled, no contender joins a common lock, not eve
 
 from __future__ import annotations
 
+from typing import Final
+
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.cache_layout import FOLDER, Survey, common_lock, is_common_hold, lock_below
+from quorate.protocol.cache_layout import (
+    FOLDER,
+    Survey,
+    common_lock,
+    is_common_hold,
+    is_hold,
+    lock_below,
+)
 from quorate.protocol.jute import Reader
 from quorate.protocol.recipe_layout import SHARED
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import DELETE, READ
+from quorate.tree.footprint import counted_bytes
 from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.znode import Znode
+
+_DISCOUNT_BYTES_MAX: Final = 8 << 10
 
 
 def refuse_common_hold(path: bytes) -> None:
@@ -38,6 +50,18 @@ def listed(state: State, session: Session, path: bytes, names: list[bytes]) -> l
     if state.gate.permits(session, parent_of(path), DELETE):
         return names
     return [name for name in names if name != FOLDER[1:]]
+
+
+def room_of_hold(state: State, session: Session, path: bytes) -> tuple[int, int]:
+    """The znodes and bytes that exist only for a cache's hold, if this path is the session's."""
+    znodes = size = 0
+    if path in session.ephemerals and is_hold(path):
+        for each in (path, parent_of(path), parent_of(parent_of(path))):
+            znode = state.znodes[each]
+            if isinstance(znode, Znode) and znode.children and len(znode.children) > 1:
+                break
+            znodes, size = znodes + 1, size + counted_bytes(each, znode)
+    return znodes, min(size, _DISCOUNT_BYTES_MAX)
 
 
 def survey(state: State, session: Session, reader: Reader) -> Survey:

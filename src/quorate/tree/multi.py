@@ -18,7 +18,7 @@ from quorate.protocol.groups import read_id, read_longs
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.moves import Move, read_move
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode
-from quorate.tree import writes
+from quorate.tree import cache_locks, writes
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
@@ -306,12 +306,16 @@ def _apply_if_it_fits(
 ) -> list[bytes]:
     """Judge a multi as a whole by the policy's quotas; without results, nothing happened.
 
-    A consumer may write its result before it deletes its input.
+    A consumer may write its result before it deletes its input. A write through a cache begins
+    with a check of its hold, which must not take the room that the write needs.
     """
     quotas = state.policy_quotas
     if quotas is None or not quotas.is_enforced:
         return []
     paths = [part.path for part in parts]
+    guard = paths[0] if isinstance(parts[0], Check) else b""
+    znodes, size = cache_locks.room_of_hold(state, txn.session, guard)
+    quotas.charge(guard, -znodes, -size)
     before, fits = quotas.excess(paths), False
     results: list[bytes] = []
     quotas.is_enforced = False
@@ -322,6 +326,7 @@ def _apply_if_it_fits(
         fits = False
     finally:
         quotas.is_enforced = True
+        quotas.charge(guard, znodes, size)
         if not fits:
             _undo_all(state, undo_log)
     return results if fits else []

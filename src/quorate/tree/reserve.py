@@ -58,8 +58,10 @@ def share_of_create(path: bytes, data_bytes: int, *, is_transient: bool) -> int:
     is_marker = not data_bytes and path.rpartition(b".delay")[2].isdigit()  # of a lock's delay
     if data_bytes > LOCK_DATA_BYTES_MAX or not (is_transient or is_marker):
         return NO_RESERVE
-    # A team's caches take a lock for each path, and must leave room for its other locks.
-    return HALF_RESERVE if path.find(cache_layout.FOLDER + b"/") > 0 else WHOLE_RESERVE
+    if path.find(cache_layout.FOLDER + b"/") <= 0:
+        return WHOLE_RESERVE
+    # A team's caches must leave room for its other locks, and can read without one.
+    return NO_RESERVE if cache_layout.is_for_a_reader(path, data_bytes) else HALF_RESERVE
 
 
 def share_of_set(path: bytes, data_bytes: int) -> int:

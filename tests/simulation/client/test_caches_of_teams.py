@@ -10,7 +10,7 @@ import quorate
 from quorate.client.core import cache as core
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.participant import TRANSIENT
-from quorate.protocol.access import Grant
+from quorate.protocol.access import UNLIMITED, Allowance, Grant
 from quorate.protocol.cache_layout import is_hold
 from quorate.tree import cache_locks
 from quorate.tree.acl import READ
@@ -211,8 +211,36 @@ async def test_a_team_does_not_list_its_locks(cluster, is_spread):
         assert sorted(await ops.children("/a")) == ["__caches__", "x"]
 
 
+@in_virtual_time(**WITH_OPERATOR)
+async def test_at_a_full_quota_caches_write_what_a_plain_call_could(cluster):
+    """Readers take none of the reserve, however many they are."""
+    async with two_teams(cluster) as (ops, a, _):
+        await set_policy(cluster, quotas={b"/a": Allowance(UNLIMITED, 3)})
+        await a.create("/a/x")
+        await a.cache(PATH).set(b"takes the last znode")
+        caches = [a.cache(f"/a/{number}") for number in range(150)]
+        assert not any(await asyncio.gather(*(cache.get() for cache in caches)))
+        assert (holds(cluster), len(await ops.children("/a/__caches__"))) == ([], 1)
+        await a.cache("/a/x").set(b"needs another lock")
+        with pytest.raises(quorate.QuotaExceeded):
+            await caches[0].set(b"")
+        await a.cache(PATH).delete()
+        assert cluster.tree().state.policy_quotas.check(cluster.tree().state)
+
+
+@in_virtual_time(**WITH_OPERATOR)
+async def test_a_hold_that_is_never_released_blocks_a_team_only_for_a_while(cluster):
+    """Another team took it before the policy was enabled."""
+    async with cluster.connect(auth=login("b")) as b:
+        name = core.lock_of(PATH.encode()) + "/__rlock__"
+        await b.create(name, ephemeral=True, sequential=True, make_parents=True)
+        async with two_teams(cluster) as (_, a, _):
+            await a.cache(PATH).set(b"1")
+            assert not any(path.startswith(name) for path in holds(cluster))
+
+
 @pytest.mark.parametrize("seed", range(12))
-@in_virtual_time(groups=2, nodes=3, limit_seconds=600, **WITH_OPERATOR)
+@in_virtual_time(groups=2, nodes=3, **WITH_OPERATOR)
 async def test_no_cache_is_stale_among_changes_of_policy_moves_and_faults(cluster, seed):
     """Each change reaches one group first."""
     rng, written = random.Random(seed), 0

@@ -43,7 +43,7 @@ from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode, Refuse
 from quorate.client.values import OPEN_ACL, PARENT_ACL, AclEntry, EventKind, Stat, Znode, inherited
 from quorate.errors import QuorateError
 from quorate.protocol.access import Question
-from quorate.protocol.cache_layout import FOLDER, Survey, common_lock, read_survey
+from quorate.protocol.cache_layout import FOLDER, FOR_A_WRITER, Survey, common_lock, read_survey
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.recipe_layout import SHARED, Place, queue
 from quorate.protocol.zookeeper import Permission
@@ -204,6 +204,12 @@ class Writer(_Contender):
         super().__init__(wire_path, lock, note, enter, shared=False)
         self.blocker = b""
         self._notes: dict[str, bytes] = {}
+
+    def _create_own_path(self) -> Steps[object]:
+        if self._is_common:
+            return super()._create_own_path()
+        part = requests.recipe_path_part(self.wire_parent, self._acl, FOR_A_WRITER)
+        return ask(requests.create(part, *self._at()))
 
     def _wait_for_turn(self) -> Steps[bool]:
         names = self._first_listing or (yield from self._list())

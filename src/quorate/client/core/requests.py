@@ -516,9 +516,9 @@ def with_path(blank: wire.Part, wire_path: bytes) -> wire.Part:
     return wire.Part(blank.opcode, encode_buffer(wire_path) + blank.body[4:])
 
 
-def recipe_path_part(wire_path: bytes, acl: Sequence[AclEntry]) -> wire.Part:
+def recipe_path_part(wire_path: bytes, acl: Sequence[AclEntry], data: bytes = b"") -> wire.Part:
     """Encode the create of a znode that the service deletes when unused, unless data was set."""
-    return wire.create(wire_path, b"", RECIPE_MODE, encode_acl(acl), opcode=OpCode.CREATE2)
+    return wire.create(wire_path, data, RECIPE_MODE, encode_acl(acl), opcode=OpCode.CREATE2)
 
 
 def create(part: wire.Part, wire_path: bytes, path: str) -> Request[tuple[str, Stat]]:
