@@ -98,6 +98,11 @@ def may_miss_contenders(state: State, *, owns_common: bool) -> bool:
     return state.withholds or (owns_common and not state.is_gated)
 
 
+def folders_above(top: bytes) -> list[bytes]:
+    """Where caches of a granted subtree look for locks outside it; they must know those groups."""
+    return [each.rstrip(b"/") + FOLDER for each in _possible_tops(top)[:-1]]
+
+
 def _possible_tops(path: bytes) -> list[bytes]:
     """The paths at or above this one that a policy can grant, outermost first."""
     if path == ROOT or is_within(path, SYSTEM):

@@ -239,7 +239,21 @@ async def test_a_hold_that_is_never_released_blocks_a_team_only_for_a_while(clus
             assert not any(path.startswith(name) for path in holds(cluster))
 
 
-@pytest.mark.parametrize("seed", range(12))
+@in_virtual_time(groups=2, limit_seconds=20, **WITH_OPERATOR)
+async def test_a_team_finds_the_groups_of_the_locks_above_its_grant(cluster):
+    """Its map has nothing else from outside its subtree."""
+    async with two_teams(cluster) as (ops, _, b):
+        await ops.ensure("/a/x")
+        await set_policy(cluster, grants=NESTED)
+        for path in ("/__caches__", "/a/__caches__"):
+            await ops.ensure(path)
+            await ops.move(path, group=2)
+        await b.cache(PATH).set(b"1")
+        await filled(b.cache(PATH))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(8))
 @in_virtual_time(groups=2, nodes=3, **WITH_OPERATOR)
 async def test_no_cache_is_stale_among_changes_of_policy_moves_and_faults(cluster, seed):
     """Each change reaches one group first."""

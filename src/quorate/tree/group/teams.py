@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from quorate.protocol.shards import SHARDS_MAX, Scope
 from quorate.tree.acl import ADMIN, READ, Identities
+from quorate.tree.cache_locks import folders_above
 from quorate.tree.gate import Gate
 from quorate.tree.group.group import Group
 from quorate.tree.group.ledger import PREPARED_BYTES_MAX, PREPARED_MAX, size_of
@@ -19,7 +20,8 @@ def scope_of(gate: Gate, session: Session) -> Scope | None:
     """The part of the shard map that a session may know; None unless the policy is enabled."""
     if gate.permits(session, ROOT, READ):
         return (ROOT,) if gate.policy.is_enabled else None
-    return tuple(sorted(gate.rights_of(session).grants))
+    tops = gate.rights_of(session).grants
+    return tuple(sorted({path for top in tops for path in [top, *folders_above(top)]}))
 
 
 def team_of(gate: Gate, session: Session) -> dict[bytes, int]:
