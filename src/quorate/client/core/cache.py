@@ -148,6 +148,20 @@ class _Contender(ContenderCore):
                 error = later if self._may_retry(later) else error
         yield from super()._on_error(error)
 
+    def _delete_own(self) -> Steps[None]:
+        """Without a grant at its lock, only the session's own list shows whether it has a znode."""
+        try:
+            return (yield from super()._delete_own())
+        except NoAuth:
+            if not self.core.is_own:
+                raise
+        prefix, due_ms = self._at(self._prefix), self.core.now_ms + self.core.session.timeout_ms
+        while not (paths := (yield from ask(requests.ephemerals(*prefix)))):
+            if not self._has_moved or self.core.now_ms >= due_ms:
+                return None
+            yield self.core.now_ms + RETRY_MS  # the session may have yet to claim it
+        return (yield from self._delete(paths[0].rpartition("/")[2]))
+
     def _survey(self, asker: Participant) -> Steps[Survey]:
         """Ask the group of ``asker``; the answer is no older than this contender's znode."""
         more = encode_buffer(self._cached) + encode_buffer(self.wire_parent)
