@@ -192,7 +192,8 @@ class Worker:
         if self.core.is_over:
             self.abort()
             failure = self.core.failure
-            if self._joins_late and failure and not isinstance(failure, ClientClosed):
+            is_unseen = self._joins_late or self.core.is_ready  # ``open`` no longer raises it
+            if is_unseen and failure and not isinstance(failure, ClientClosed):
                 logger.error("the worker has stopped, and runs no actors: %s", failure)
 
     def _accept(self) -> Peer:

@@ -86,6 +86,10 @@ class DriverHost:
         self._loop.call_soon(call)
         return do_nothing
 
+    def has_extensions(self) -> bool:
+        """Whether the service is known to be quorate."""
+        return self._driver.core.is_own or self._driver.router is not None
+
     def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
         """Send a request to the cluster; call ``then`` with its result or error."""
         request.future = Callback(then)

@@ -197,6 +197,7 @@ def make_server(
     )
     if settings.sasl_users is not None:
         server.service.authenticator.find_user = settings.sasl_users.find
+        server.service.tree.state.exposures.has_file = True
     return server
 
 

@@ -35,6 +35,16 @@ class Question(IntEnum):
     SESSIONS = 1  # long id -> some of the sessions after it, in order; for superusers
     USAGE = 2  # -> quotas, with what this group uses in place of the limits; for superusers
     CACHE_LOCKS = 3  # ``cache_layout.py``; for those who may read the cached znode
+    EXPOSURE = 4  # -> int Exposure | long mzxid, of the actors' secret at the path; for writers
+
+
+class Exposure(IntEnum):
+    """Whether somebody who could read a znode has lost that access since it was written."""
+
+    UNGUARDED = 0  # the node has neither users nor a policy
+    SAFE = 1
+    EXPOSED = 2
+    BY_FILE = 3  # exposed by a change of this node's users, which other nodes may not have yet
 
 
 class Grant(NamedTuple):

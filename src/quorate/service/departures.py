@@ -81,7 +81,9 @@ class Departures:
 
     def remove_file_users(self, users: tuple[str, ...]) -> None:
         """These users have left this node's file; other nodes may still know them."""
-        gone = set(users)
+        gone, state = set(users), self._state
+        for user in users:
+            state.exposures.note_file(state.gate.policy, user, state.zxid)
         for client in list(self._connections.clients.values()):
             session = client.session
             if session is not None and not gone.isdisjoint(client.credentials.file_users):

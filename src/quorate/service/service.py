@@ -96,6 +96,7 @@ class ClientService(RequestHandler):
         self.availability = available = Availability(connections, read_only)
         self.expiry = SessionExpiry(node_id, incarnation, settings, tree, connections, log)
         self.departures = Departures(tree, connections, log, self.expiry, watches)
+        tree.state.exposures.superusers = list(settings.superusers)
         tree.state.on_policy = self.departures.follow_policy
         self.words = words = FourLetterWords(self.statistics, connections, tree, watches, settings)
         self.handshakes = Handshakes(

@@ -19,12 +19,12 @@ from quorate.protocol.access import (
     read_policy,
 )
 from quorate.protocol.cache_layout import encode_survey
-from quorate.protocol.jute import INT, Reader
+from quorate.protocol.jute import INT, LONG, Reader
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.tree import cache_locks
-from quorate.tree.acl import READ, Entry, is_valid_entry
+from quorate.tree.acl import READ, WRITE, Entry, is_valid_entry
 from quorate.tree.dismissals import change_policy
 from quorate.tree.group import quota_holds
 from quorate.tree.logins import uses_old_password, without_notes
@@ -33,6 +33,7 @@ from quorate.tree.refused import Refused
 from quorate.tree.rights import ALL, is_operator
 from quorate.tree.sessions import STAGED, Session
 from quorate.tree.state import State, Transaction
+from quorate.tree.znode import unpack
 
 _PAGE_SESSIONS: Final = 2_000
 _PAGE_BYTES: Final = 256 << 10
@@ -96,11 +97,13 @@ def apply_set_access(
 def answer(state: State, session: Session, reader: Reader) -> bytes:
     """The body of the reply to ``get access``."""
     try:
-        _path, question = reader.string(), reader.int32()
+        path, question = reader.string(), reader.int32()
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     if question == Question.CACHE_LOCKS:
         return encode_survey(cache_locks.survey(state, session, reader))
+    if question == Question.EXPOSURE:
+        return _exposure(state, session, path)
     _require_operator(state, session)
     if question == Question.POLICY:
         return encode_policy(state.gate.policy)
@@ -131,3 +134,13 @@ def _sessions(state: State, reader: Reader) -> bytes:
         if size_bytes > _PAGE_BYTES:
             break
     return INT.pack(len(rows)) + b"".join(rows)
+
+
+def _exposure(state: State, session: Session, path: bytes) -> bytes:
+    state.gate.require(session, path, WRITE)
+    stored = state.znodes.get(path)
+    if stored is None:
+        raise Refused(ErrorCode.NO_NODE)
+    written = (unpack(stored) if isinstance(stored, bytes) else stored).mzxid
+    exposure = state.exposures.of(state.gate.policy, path, written, state.zxid)
+    return INT.pack(exposure) + LONG.pack(written)

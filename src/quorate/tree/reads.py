@@ -29,7 +29,7 @@ from quorate.tree.acl import ADMIN, OPEN_ACL, READ
 from quorate.tree.logins import without_notes
 from quorate.tree.paths import ROOT
 from quorate.tree.refused import Refused
-from quorate.tree.rights import LOOK_UP
+from quorate.tree.rights import ACTORS_SECRET, LOOK_UP
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.watch_events import Watches
@@ -53,6 +53,7 @@ _PACKED_STAT_REPLY: Final = Struct(">iiq4x16s28s8xi4x8s").pack
 _GET_DATA: Final = int(OpCode.GET_DATA)
 _READ_OR_ADMIN: Final = READ | ADMIN
 _STAT_REPLY_SIZE: Final = REPLY_SIZE + STAT.size
+_SECRET_SIZE: Final = len(ACTORS_SECRET)
 _RECORD_SIZE: Final = RECORD.size
 
 
@@ -83,7 +84,10 @@ def read(
         if opcode == _GET_DATA:
             path_end = 16 + int32_at(frame, 12) if size >= 16 else 0
             path = frame[16:path_end]
-            if state.is_gated and not path.startswith(session.rights.readable):
+            if state.is_gated and (
+                not path.startswith(session.rights.readable)
+                or path[-_SECRET_SIZE:] == ACTORS_SECRET
+            ):
                 state.gate.require(session, path, READ)
             znode = state.znodes.loose.get(path)
             if znode is None and (znode := _paged(state, path)) is None:

@@ -2,7 +2,8 @@
 
 Once the policy is enabled, a request needs its permission in a grant at or above its path, and also
 in the znode's ACL. Grants only add up, so a permission at a path holds in its whole subtree. None
-covers ``/zookeeper``, whose ``config`` everybody may read.
+covers ``/zookeeper``, whose ``config`` everybody may read. A grant to read does not cover the
+secret of actors, with which its holder could call their commands.
 """
 
 from __future__ import annotations
@@ -10,13 +11,15 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.protocol.access import Grant, Policy
+from quorate.protocol.actor_layout import SECRET
 from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import Permission
-from quorate.tree.acl import READ, Identities, is_named
+from quorate.tree.acl import READ, WRITE, Identities, is_named
 from quorate.tree.paths import CONFIG, ROOT, SYSTEM
 
 ALL: Final = int(Permission.ALL)
+ACTORS_SECRET: Final = SECRET.encode()
 
 LOOK_UP: Final = 32
 """The permission to see whether a znode exists, which clients need above their grants."""
@@ -31,6 +34,7 @@ class Rights:
         grants: the permissions at each granted path.
         readable, writable: ``permits`` gives READ, or every permission, to the paths with these
             prefixes and to their parents. The hottest requests look there first, to save the calls.
+            ``ACTORS_SECRET`` is the exception to ``readable``.
     """
 
     __slots__ = ("grants", "identities", "is_unlimited", "readable", "writable")
@@ -63,6 +67,8 @@ class Rights:
         if is_within(path, SYSTEM):
             granted = READ | LOOK_UP if path == CONFIG else LOOK_UP if path == SYSTEM else 0
             return granted & permission != 0
+        if permission & READ and path.endswith(ACTORS_SECRET):
+            permission = permission & ~READ | WRITE
         for top, granted in self.grants.items():
             if (granted | LOOK_UP) & permission and is_within(path, top):
                 return True

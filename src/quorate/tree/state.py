@@ -38,6 +38,7 @@ from quorate.tree.changes import ChangeListener
 from quorate.tree.commit_wait import CommitWait
 from quorate.tree.digest import Digest
 from quorate.tree.effects import Effects
+from quorate.tree.exposures import Exposures
 from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
 from quorate.tree.gate import Gate
 from quorate.tree.group.group import Group
@@ -136,6 +137,7 @@ class State:
         self.acls = InternedAcls()
         self.gate = Gate()
         self.on_policy: Callable[[Policy, list[tuple[Session, Owner]]], None] | None = None
+        self.exposures = Exposures()
         self.commit_wait = CommitWait()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}
@@ -189,6 +191,7 @@ class State:
 
     def set_policy(self, policy: Policy) -> None:
         """Replace the access policy."""
+        self.exposures.note_policy(self.gate.policy, policy, self.zxid)
         self.gate.adopt(policy)
         self.is_gated = policy.is_enabled
         if policy.quotas:

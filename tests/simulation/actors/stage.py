@@ -13,12 +13,12 @@ from support.configurations import Configuration
 from support.virtual_time import SimulatedCluster
 
 
-def staged(test, groups=1):
+def staged(test, groups=1, **service):
     """Run a coroutine test, whose first argument is a stage on a new simulated cluster."""
 
     @wraps(test)
     def run(**fixtures):
-        cluster = SimulatedCluster(groups=groups)
+        cluster = SimulatedCluster(groups=groups, **service)
         TcpStack(cluster.loop, cluster.world, cluster.world.rng("workers"), {})
         cluster.run(partial(_play, test, cluster, fixtures))
 

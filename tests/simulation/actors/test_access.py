@@ -41,7 +41,7 @@ async def test_a_client_that_may_only_read_can_neither_call_nor_send(on):
 
 @staged
 async def test_a_worker_refuses_znodes_that_are_more_open_than_it_was_told(on):
-    """A sender has created them first; and then an operator has protected only the top."""
+    """A sender has created them first; and then an operator has opened the secret."""
     on.partitions = 64
     ann = await on.connect(auth=ANN)
     await ann.send(ann.actor("a", Safe).add)
@@ -50,6 +50,7 @@ async def test_a_worker_refuses_znodes_that_are_more_open_than_it_was_told(on):
     worker = await on.worker(Safe, client=ann)
     await ann.set_acl("/actors", quorate.CREATOR_ACL)
     await worker.close()
+    await ann.set_acl(SECRET, quorate.OPEN_ACL)
     with pytest.raises(quorate.UsageError, match="everybody may read"):
         await on.worker(Safe, client=ann)
 

@@ -12,6 +12,7 @@ callbacks that it is given. Others may read a file's state, but change it only t
     file         the state that it owns
     settings     none
     access       the secret that callers must prove
+    acl_copies   the ACLs below ``/actors``, after its own has changed
     registration none: admits a class under its name
     clock_check  none: reads the cluster's date
     peer         a caller's connection: the handshake, and the replies not yet confirmed

@@ -5,14 +5,17 @@ from __future__ import annotations
 import hmac
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Final, TypeAlias
 
 from quorate.actors.core.access import Access
 from quorate.client.core.actors import wire
-from quorate.client.core.actors.host import Host
+from quorate.client.core.actors.host import Host, Stop
 from quorate.client.core.actors.wire import Reply, Status
 
 UNCONFIRMED_MAX: Final = 1 << 18
+PROOF_MS: Final = 500
+"""How long a connected caller has to prove a new secret."""
 
 Confirm: TypeAlias = Callable[[str], None]
 """Is given the id of a call once the caller has confirmed that it received the answer."""
@@ -36,6 +39,8 @@ class Peer(wire.Channel):
         self._on_trusted, self._on_request, self._report_closed = on_trusted, on_request, on_closed
         self._unconfirmed: deque[tuple[Confirm, str] | None] = deque()  # one for each reply
         self._confirmed = 0
+        self._callers_nonce = b""
+        self._stop_closing: Stop | None = None
 
     def _on_frame(self, frame: wire.Frame) -> None:
         if not self.is_trusted:
@@ -49,8 +54,28 @@ class Peer(wire.Channel):
                 self.reply(Reply(0, Status.DONE))
         elif isinstance(frame, (wire.Over, wire.Behind)):
             self._on_request(frame, self)
+        elif isinstance(frame, wire.Proof):
+            # A wrong one may be of a yet newer secret, for which another challenge will follow.
+            if self._stop_closing and hmac.compare_digest(frame.digest, self._expected):
+                self._stop_closing()
+                self._stop_closing = None
         else:
             self.close("it has sent an unexpected frame")
+
+    def challenge(self) -> None:
+        """Close the connection unless the caller soon proves the new secret.
+
+        To close it at once would abort the transactions that use it, and run their commands again.
+        """
+        close = partial(self.close, "the secret has changed")
+        if self.is_trusted:
+            nonce = self._host.unique(wire.NONCE_BYTES)
+            proven = (self._address, self._callers_nonce, nonce)
+            self._expected = wire.digest(self._access.secret, b"r", *proven)
+            self._stop_closing = self._stop_closing or self._host.later(PROOF_MS, close)
+            self.reply(Reply(0, Status.DONE, nonce))
+        else:
+            close()
 
     def _shake_hands(self, frame: wire.Frame) -> None:
         secret = self._access.secret
@@ -61,6 +86,7 @@ class Peer(wire.Channel):
             and not self._expected
         ):
             nonce = self._host.unique(wire.NONCE_BYTES)
+            self._callers_nonce = frame.nonce
             proven = (self._address, frame.nonce, nonce)
             self.caller, self._expected = (frame.caller, wire.digest(secret, b"c", *proven))
             self.put(wire.Proof(nonce, wire.digest(secret, b"w", *proven)))

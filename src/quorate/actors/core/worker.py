@@ -31,6 +31,7 @@ from quorate.client.core.actors.store import Watch
 from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
 from quorate.client.core.participant import Stage
 from quorate.client.core.parties import MemberCore
+from quorate.client.errors import NoAuth
 from quorate.client.values import State
 from quorate.protocol import actor_layout as layout
 from quorate.protocol.actor_layout import ROOT, SECRET
@@ -82,6 +83,8 @@ class WorkerCore:
         self.is_ready = self.is_stopping = self.is_over = False
         self.failure: Exception | None = None
         self._on_change, self._fibers = on_change, Fibers(self.fail)
+        self._guards = Fibers(self.fail)  # these go on during a drain, which still serves calls
+        self._secret_watch = Watch(self.store, SECRET)
         self._assigned: dict[tuple[str, int], Code] = {}  # by class name and partition number
         self._adopted: dict[tuple[str, int], Code] = {}  # served in place of unreachable owners
         self._owners: dict[str, list[str]] = {}
@@ -103,8 +106,10 @@ class WorkerCore:
     def start(self, *, has_groups: bool) -> None:
         """Register as a worker of each class, and begin to take partitions; after ``prepare``."""
         self.caller.own_workers[self.address] = self.accept
-        self._fibers.advance(self._follow_secret())
-        self._fibers.advance(self.access.follow_acl())
+        self._guards.advance(self._follow_secret())
+        self._guards.advance(self.access.follow_exposure())
+        self._guards.advance(self.access.follow_acl())
+        self._fibers.advance(self.access.follow_copies())
         self._fibers.advance(self._tick(has_groups))
         for code in self.codes:
             path, note = f"{ROOT}/{code.name}/workers", f"{self.address} {code.version}".encode()
@@ -146,6 +151,8 @@ class WorkerCore:
     def fail(self, error: Exception) -> None:
         """Stop without a drain because of ``error``; running methods are cancelled."""
         if not self.is_over:
+            if isinstance(error, NoAuth) and self.is_ready:
+                error = NoAuth(f"the worker's login has lost its access: {error}", error.path)
             self.failure = self.failure or error
             self.stop()
             for partition in list(self.partitions.values()):
@@ -165,7 +172,8 @@ class WorkerCore:
     def _end_if_done(self) -> None:
         if self.is_stopping and not self.partitions and not self.is_over:
             assert not self.active, "no activation outlasts its partition"
-            self.is_over = True
+            self.is_over = self._guards.is_stopped = True
+            self._secret_watch.close()
             self.caller.own_workers.pop(self.address, None)
             self.caller.flush()
             for peer in list(self._peers):
@@ -179,11 +187,12 @@ class WorkerCore:
         return watch
 
     def _follow_secret(self) -> Steps[None]:
-        watch = yield from self._watch(SECRET)
+        watch = self._secret_watch
+        yield from watch.open()
         while True:
             if (yield from self.access.read_secret()):
                 for peer in list(self._peers):
-                    peer.close("the secret has changed")
+                    peer.challenge()
             yield from watch.events()
 
     # ---- partitions ----------------------------------------------------------------------------

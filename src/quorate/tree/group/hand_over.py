@@ -391,6 +391,7 @@ def hand_over(state: State, group: Group, txn: Transaction, part: HandOver) -> N
         raise_zxid(txn, top.pzxid)
     if group.number == move.target:
         strays.end_import(state, group)
+        state.exposures.note(path, txn.zxid)  # the source knows who has left since
         for each, znode in state.objects.items():
             if znode.children and shard.has(each):
                 state.host.timers.set(each, 0)  # its parked calls are tried again

@@ -69,6 +69,10 @@ class Host(Protocol):
         """Schedule ``call`` after a delay, never synchronously; return a function to cancel it."""
         ...
 
+    def has_extensions(self) -> bool:
+        """Whether the service is known to be quorate; ZooKeeper hangs up at an unknown opcode."""
+        ...
+
     def submit(self, request: Request[Any], then: Callable[[Any], None]) -> None:
         """Send a request; ``then`` gets its value or its error."""
 

@@ -50,7 +50,7 @@ class Link(wire.Channel, Generic[C]):
         super().__init__(store.host)
         self.address = address
         self.calls: dict[int, C] = {}
-        self._caller, self._secret = caller, b""
+        self._caller, self._store, self._secret = caller, store, b""
         self._nonce = store.host.unique(wire.NONCE_BYTES)
         self.id = int.from_bytes(self._nonce[:7])
         self._heard = self._acknowledged = self._silences = 0
@@ -105,6 +105,8 @@ class Link(wire.Channel, Generic[C]):
                 self._host.later(CONFIRM_MS, self.confirm)
             if (call := self.calls.pop(frame.xid, None)) is not None:
                 self._caller.on_reply(call, frame)
+            elif frame.xid == 0 and frame.answer:
+                Fibers(self.refuse).advance(self._prove_again(frame.answer))
         elif not self.is_trusted and isinstance(frame, wire.Proof):
             self._on_proof(frame)
         else:
@@ -119,6 +121,10 @@ class Link(wire.Channel, Generic[C]):
         self.put(wire.Proof(b"", wire.digest(self._secret, b"c", *proven)))
         for call in self.calls.values():
             self._write(call)
+
+    def _prove_again(self, nonce: bytes) -> Steps[None]:
+        secret = (yield from self._store.read_latest(SECRET)) or b""
+        self.put(wire.Proof(b"", wire.digest(secret, b"r", self.address, self._nonce, nonce)))
 
     def confirm(self) -> None:
         """Tell the worker which replies have arrived, so that it can drop their saved answers."""

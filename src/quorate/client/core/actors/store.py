@@ -40,7 +40,7 @@ class Store:
     """Reads and creates the znodes below ``/actors``, for one client's callers and workers.
 
     Attributes:
-        acl: the ACL for new znodes; valid once ``prepare`` has returned.
+        acl, acl_version: the ACL for new znodes; valid once ``prepare`` has returned.
         partitions: the number of partitions of each actor class.
         prepared: like ``partitions``, for the classes for which ``prepare`` has completed.
         admitted: this process's classes that were found to be the cluster's of their names.
@@ -49,7 +49,7 @@ class Store:
     def __init__(self, host: Host) -> None:
         self.host = host
         self.acl: Sequence[AclEntry] = OPEN_ACL
-        self._acl_until_ms = 0
+        self.acl_version = self._acl_until_ms = 0
         self._wire_acl: tuple[object, bytes] = None, b""
         self.partitions: dict[str, int] = {}
         self.prepared: dict[str, int] = {}
@@ -224,6 +224,7 @@ class Store:
                 refusals = [each for each in answers if isinstance(each, NoAuth)]
                 value_of(refusals[-1] if isinstance(answers[-1], NoNode) else answers[-1])
         self.acl, self._acl_until_ms = copyable(found.entries), self.host.now_ms() + 2 * ACL_MS
+        self.acl_version = found.stat.aversion
 
     def _root_creations(self, acl: Sequence[AclEntry]) -> list[Request[Any]]:
         names = (self.host.root + ROOT).split("/")

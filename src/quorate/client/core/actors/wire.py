@@ -5,6 +5,9 @@
     caller: Proof         another such HMAC
     caller: Ask, Over, Behind, Heard; worker: Reply
 
+When the secret is replaced, the worker sends a nonce in a Reply with the xid 0, and the caller a
+Proof under the new secret. Earlier releases ignore that Reply; they are cut off, and connect again.
+
 Until the peer has authenticated, a frame has at most ``HANDSHAKE_BYTES_MAX``.
 """
 
