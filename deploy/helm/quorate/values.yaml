@@ -51,6 +51,12 @@ tls:
   # Keep port 2181 open too. Whoever reaches it needs no certificate.
   plaintextClients: false
 
+access:
+  # Every client needs a login and a grant. The superuser `operator` gives them with `quorate access`.
+  enabled: false
+  # A Secret of your own, with the keys `password`, and `users` with the line operator:PASSWORD.
+  existingSecret: ""
+
 admin:
   # What callers without the token may read: health, metrics, status.
   public: [health, metrics]

@@ -16,8 +16,10 @@ from secrets import token_hex
 
 import dns.message
 import dns.query
+import pytest
 from kubernetes_manifest import CHART, MANIFESTS
 
+from quorate import AuthFailed, NoAuth, Sasl
 from quorate.cli.ask import four_letter_word
 from quorate.client import sync
 from quorate.client.tls import tls_context
@@ -33,6 +35,8 @@ RELEASED = Path(__file__).with_name("released.yaml")
 QUIET_SECONDS = 4
 """Twice what the controller needs for a step with minReadySeconds=1."""
 MACHINES = "machines.enabled=true,machines.groups=2,minReadySeconds=1"
+ACCESS = "access.enabled=true"
+OPERATOR = Sasl("operator", "of a Secret of our own")
 DNS = "settings.dns_listen=0.0.0.0:8053,settings.dns_names=nodes"
 
 
@@ -91,13 +95,19 @@ def test_the_manifest_over_the_released_one(tmp_path: Path) -> None:
 def test_the_chart_with_machines(tmp_path: Path) -> None:
     """Failures, rollouts and changes of size lose no quorum; a client stays connected."""
     with running_site(tmp_path) as site:
-        site.kubectl("create", "secret", "generic", "mine", f"--from-literal=secret={token_hex()}")
+        keys = (f"secret={token_hex()}", f"password={OPERATOR[1]}", f"users={':'.join(OPERATOR)}")
+        site.kubectl(
+            "create", "secret", "generic", "mine", *(f"--from-literal={it}" for it in keys)
+        )
         credentials = "machines.existingSecret=mine,admin.tokenFrom=controller"
-        site.helm(MACHINES, DNS, credentials, "backup.enabled=true")
+        site.helm(
+            MACHINES, DNS, credentials, ACCESS, "access.existingSecret=mine", "backup.enabled=true"
+        )
         site.wait_in_step(3)
+        a_team_is_confined_and_stays_removed(site, 2181)
         a_group_that_is_down_stops_evictions_and_no_other_group(site)
         names = sorted(map(str, range(20)))
-        with connect(2181, client_context(site)) as client:
+        with connect(2181, client_context(site), auth=OPERATOR) as client:
             client.spread("/orders")
             for name in names:
                 client.create(f"/orders/{name}", ephemeral=True)
@@ -135,9 +145,13 @@ def test_machines_of_the_released_chart_are_upgraded(tmp_path: Path) -> None:
         assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in (1, 2, 3)]
 
 
-def connect(port: int, context: ssl.SSLContext | None, *hosts: str) -> sync.Client:
+def connect(
+    port: int, context: ssl.SSLContext | None, *hosts: str, auth: Sasl | None = None
+) -> sync.Client:
     servers = ",".join(f"{host}:{port}" for host in hosts or HOSTS[:3])
-    return sync.connect(servers, tls=context or False, session_timeout_ms=int(PATIENCE * 1000))
+    return sync.connect(
+        servers, tls=context or False, auth=auth, session_timeout_ms=int(PATIENCE * 1000)
+    )
 
 
 def client_context(site: Site) -> ssl.SSLContext | None:
@@ -172,6 +186,21 @@ def strangers_read_only_health_and_metrics(site: Site) -> None:
     for context in (anonymous, known):
         assert "ALERT" in refusal(HOSTS[0], 2281, context)
     assert "tolerates 1" in site.execute("status", "--strict")
+
+
+def a_team_is_confined_and_stays_removed(site: Site, port: int) -> None:
+    context = client_context(site)
+    shop = Sasl("shop", site.execute("access", "user", "add", "shop").strip())
+    site.execute("access", "grant", "/shop", "sasl:shop", "--quota", "100MiB,50000")
+    with connect(port, context, auth=shop) as client:
+        client.create("/shop/orders")
+        with pytest.raises(NoAuth):
+            client.children("/")
+    site.execute("access", "user", "remove", "shop")
+    site.helm()
+    for auth in (shop, None):
+        with pytest.raises(AuthFailed), connect(port, context, auth=auth) as client:
+            client.get("/shop/orders")
 
 
 def refusal(host: str, port: int, context: ssl.SSLContext) -> str:
@@ -268,17 +297,20 @@ def helm_takes_over_and_begins_to_turn_tls_on(site: Site) -> None:
     """Meanwhile some admin ports speak TLS, and others do not."""
     site.kubelet.stops.clear()
     values = "--set=tls.plaintextClients=true,settings.peer_tls=accept,minReadySeconds=1"
-    options = ("--take-ownership", "--force-conflicts", values)
+    options = ("--take-ownership", "--force-conflicts", f"{values},{ACCESS}")
     site.plane.run("helm", "install", "quorate", CHART, *options)
     site.wait_whole(3)
     assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in range(3)]
+    operator = Sasl("operator", (site.secret("quorate-operator") / "password").read_text())
+    a_team_is_confined_and_stays_removed(site, 2182)
+    assert (site.secret("quorate-operator") / "password").read_text() == operator[1]
     for port, context in ((2181, None), (2182, client_context(site))):
-        with connect(port, context) as client:
+        with connect(port, context, auth=operator) as client:
             assert client.get("/orders").data == b"17"
 
 
 def a_group_that_is_down_stops_evictions_and_no_other_group(site: Site) -> None:
-    with connect(2181, client_context(site)) as client:
+    with connect(2181, client_context(site), auth=OPERATOR) as client:
         for group in (1, 2):
             client.place(f"/of-{group}", group=group)
     pods = list(site.kubelet.nodes().values())
@@ -293,7 +325,7 @@ def a_group_that_is_down_stops_evictions_and_no_other_group(site: Site) -> None:
         assert not any(map(site.may_evict, range(3)))
         assert site.kubelet.published("quorate") == {pod.sandbox.address for pod in pods}
         servers = "quorate.shop.svc:2181,quorate.shop.svc:2182"
-        with sync.connect(servers, tls=client_context(site)) as client:
+        with sync.connect(servers, tls=client_context(site), auth=OPERATOR) as client:
             client.create(f"/of-{serving}/serves")
         for pid in replicas:
             os.kill(pid, signal.SIGCONT)

@@ -285,3 +285,17 @@ def test_the_page_names_values_that_exist() -> None:
         values = yaml.safe_load((CHART / "values.yaml").read_text(encoding="utf-8"))
         for key in name.split("."):
             values = values[key] if values != {} else {}
+
+
+@needs_helm
+def test_with_access_the_nodes_start_closed_and_admit_the_job() -> None:
+    """Even if the network policy admits no client; rendered files may not hold the password."""
+    objects = chart(OWN_CERTIFICATES, "access.enabled=true", "networkPolicy.clients=null")
+    [container] = pod(objects)["spec"]["containers"]
+    assert {"name": "QUORATE_REQUIRE_AUTH", "value": "sasl"} in container["env"]
+    labels = objects["Job", "quorate-access"]["spec"]["template"]["metadata"]["labels"]
+    rules = objects["NetworkPolicy", "quorate"]["spec"]["ingress"]
+    [rule] = [it for it in rules if {"podSelector": {"matchLabels": labels}} in it["from"]]
+    assert {"port": 2182} in rule["ports"]
+    with pytest.raises(ValueError, match=r"set access\.existingSecret"):
+        chart(OWN_CERTIFICATES, "access.enabled=true", "admin.tokenFrom=controller")

@@ -129,3 +129,35 @@ securityContext:
     items: [{key: token, path: token}]
     defaultMode: 288  # 0440
 {{- end -}}
+
+{{/* With --reuse-values, the values of an earlier chart have no `access`. */}}
+{{- define "quorate.hasAccess" -}}
+{{- if (.Values.access).enabled }}true{{ end -}}
+{{- end -}}
+
+{{- define "quorate.operatorSecret" -}}
+{{- .Values.access.existingSecret | default (printf "%s-operator" (include "quorate.name" .)) -}}
+{{- end -}}
+
+{{- define "quorate.operatorVolume" -}}
+- name: operator
+  secret:
+    secretName: {{ include "quorate.operatorSecret" . }}
+    items: [{key: users, path: users}, {key: password, path: password}]
+    defaultMode: 288  # 0440
+{{- end -}}
+
+{{/* QUORATE_SERVERS for a command, with the operator's login. Arguments: the context, and a host. */}}
+{{- define "quorate.servers" -}}
+{{- $values := (first .).Values -}}
+{{- $ports := include "quorate.ports" (first .) | fromJson -}}
+{{- $port := first $ports.clients | default 2181 -}}
+{{- if and $values.tls.enabled (not $values.machines.enabled) -}}
+{{- $port = get $ports "clients-tls" | first | default 2182 -}}
+{{- end -}}
+{{- if include "quorate.hasAccess" (first .) -}}
+quorate://operator@{{ last . }}:{{ $port }}?auth=sasl&password_file=/secrets/operator/password
+{{- else -}}
+{{ last . }}:{{ $port }}
+{{- end -}}
+{{- end -}}

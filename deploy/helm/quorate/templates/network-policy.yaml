@@ -41,6 +41,12 @@ spec:
             matchLabels: {app.kubernetes.io/name: {{ $name }}-controller}
         - podSelector:
             matchLabels: {app.kubernetes.io/name: {{ $name }}-backup}
+    {{- if include "quorate.hasAccess" . }}
+    - ports: [{{ join ", " $clients }}]
+      from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: {{ $name }}-access}
+    {{- end }}
     {{- /* A rule with an empty `from` would admit everybody. */}}
     {{- range $kind, $open := dict "clients" $clients "admin" $admin }}
     {{- with get $.Values.networkPolicy $kind }}

@@ -45,6 +45,13 @@
 ) -}}
 {{- if $clientCa }}{{ $_ := set $settings "client_tls_ca" "/secrets/client-ca/ca.crt" }}{{ end -}}
 {{- end -}}
+{{- if include "quorate.hasAccess" . -}}
+{{- $settings = merge $settings (dict
+  "require_auth" "sasl"
+  "sasl_users" "/secrets/operator/users"
+  "superusers" "sasl:operator"
+) -}}
+{{- end -}}
 {{- if $machines }}{{ $_ := unset $settings "client_tls_listen" }}{{ end -}}
 {{- range $key, $value := .Values.settings -}}
 {{- if not (kindIs "invalid" $value) }}{{ $_ := set $settings (lower $key | replace "-" "_") $value }}{{ end -}}
@@ -134,13 +141,13 @@ spec:
             # For commands under kubectl exec.
             {{- if $machines }}
             - {name: QUORATE_ADMIN, value: "$(POD_NAME).{{ $domain }}:2480"}
-            - {name: QUORATE_SERVERS, value: "{{ $name }}.{{ .Release.Namespace }}.svc:2181"}
+            - {name: QUORATE_SERVERS, value: "{{ include "quorate.servers" (list . (printf "%s.%s.svc" $name .Release.Namespace)) }}"}
             {{- else if .Values.tls.enabled }}
             - {name: QUORATE_ADMIN, value: "$(POD_NAME).{{ $name }}-peers:{{ $adminPort }}"}
-            - {name: QUORATE_SERVERS, value: "$(POD_NAME).{{ $name }}-peers:{{ get $ports "clients-tls" | first | default 2182 }}"}
+            - {name: QUORATE_SERVERS, value: "{{ include "quorate.servers" (list . (printf "$(POD_NAME).%s-peers" $name)) }}"}
             {{- else }}
             - {name: QUORATE_ADMIN, value: "127.0.0.1:{{ $adminPort }}"}
-            - {name: QUORATE_SERVERS, value: "127.0.0.1:{{ first $ports.clients | default 2181 }}"}
+            - {name: QUORATE_SERVERS, value: "{{ include "quorate.servers" (list . "127.0.0.1") }}"}
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports: {{- include "quorate.portLines" (list . "container" "clients" "clients-tls" "dns" "peers" "admin") | trim | nindent 12 }}
@@ -170,6 +177,9 @@ spec:
             {{- if and .Values.tls.enabled $clientCa }}
             - {name: client-ca, mountPath: /secrets/client-ca, readOnly: true}
             {{- end }}
+            {{- if include "quorate.hasAccess" . }}
+            - {name: operator, mountPath: /secrets/operator, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         {{- if $machines }}
@@ -192,6 +202,7 @@ spec:
             items: [{key: ca.crt, path: ca.crt}]
         {{- end }}
         {{- end }}
+        {{- if include "quorate.hasAccess" . }}{{ include "quorate.operatorVolume" . | nindent 8 }}{{ end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata:
