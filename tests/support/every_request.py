@@ -39,6 +39,7 @@ def questions(path):
         Question.SESSIONS: LONG.pack(0),
         Question.USAGE: b"",
         Question.CACHE_LOCKS: text(path) + text(b""),
+        Question.EXPOSURE: b"",
     }
 
 
