@@ -13,6 +13,8 @@ import quorate
 from quorate.client.core import access
 from quorate.node.admin.access import Kind, kind_of
 from quorate.node.admin.zookeeper_commands import _BY_LETTERS, _COMMANDS
+from quorate.protocol import actor_layout
+from quorate.protocol.access import Exposure, Question
 from quorate.protocol.four_letter import WORDS
 from support import names
 from support.busy_team import HOME, SECRET, SECRETS, TOP, at_work
@@ -22,6 +24,7 @@ from support.harness import PATIENCE, run_quorate
 from support.locked_down import lock_down, login
 from support.outsiders import lasting, swept
 from support.ports import HOST, free_ports
+from support.virtual_time import until
 from support.wire_sessions import real_link
 
 pytestmark = pytest.mark.process
@@ -94,7 +97,15 @@ async def contents(ops):
             found[path] = znode.data, lasting(znode.stat)
             paths += [f"{path.rstrip('/')}/{name}" for name in await then.children(path)]
     layout = await ops.groups()
-    return found, layout.placed, layout.spread, await ops._call(access.get_policy(), None)
+    policy = await ops._call(access.get_policy(), None)
+    return found | {"map": (layout.placed, layout.spread), "policy": policy}
+
+
+async def has_safe_secret(ops):
+    """Until then, the team's own worker will change that znode."""
+    path = (HOME + actor_layout.SECRET).encode()
+    asked = access.inquiry(Question.EXPOSURE, lambda reader: reader.int32(), path)
+    return await ops._call(asked, None) == Exposure.SAFE
 
 
 async def sweep_at_work(groups, when, change=None, logins=OUTSIDERS):
@@ -110,8 +121,9 @@ async def sweep_at_work(groups, when, change=None, logins=OUTSIDERS):
         async with at_work(ann, other):
             if change:
                 await change(ann)
+            await until(partial(has_safe_secret, ops))
             before = await contents(ops)
-            paths = [path for path in before[0] if path != "/teams/b"]
+            paths = [path for path in before if path[0] == "/" and path != "/teams/b"]
             counts = await enter(
                 swept(links, logins, paths, SECRETS, insider=login("ann"), kinds=[True])
             )
