@@ -84,6 +84,7 @@ LOSSES = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("loss", LOSSES)
 @guarded
 async def test_a_kept_secret_and_link_are_useless_after_a_second(on, loss):
@@ -118,6 +119,7 @@ def forgets_losses(patches):
     patches.put(Exposures, "note", lambda *_: None)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("meanwhile", ["nothing", "restart", "move"])
 @catches(forgets_losses)
 @partial(guarded, groups=2)
@@ -204,6 +206,7 @@ async def test_a_grant_to_read_shows_the_state_but_not_the_secret(on):
             await snapshot.get(SECRET)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("loss", ["revoked", "read-only", "removed"])
 @guarded
 async def test_a_worker_that_loses_its_access_stops_and_says_why(on, loss, caplog):
@@ -238,6 +241,7 @@ def only(*names):
     return [AclEntry(Permission.ALL, "digest", digest_id(name)) for name in names]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("worker", ["runs", "starts later", "is replaced midway"])
 @guarded
 async def test_the_secret_and_the_copies_follow_the_acl(on, worker):
