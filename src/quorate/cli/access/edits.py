@@ -8,6 +8,7 @@ from __future__ import annotations
 from quorate.errors import Refused
 from quorate.protocol.access import PASSWORDS_MAX, UNLIMITED, Allowance, Grant, Policy, SessionRow
 from quorate.protocol.access_changes import describe_identity
+from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.sasl import Secrets
 from quorate.tree.acl import READ, WRITE
 from quorate.tree.rights import rights_under
@@ -96,8 +97,12 @@ def loss_of(session: SessionRow, old: Policy, new: Policy) -> str:
     else:
         needs = {top: granted & WRITE or READ for top, granted in before.grants.items()}
         loss = _listed([top for top, needed in needs.items() if not after.permits(top, needed)])
-    owned = [path for path in session.ephemerals if not after.permits(path, WRITE)]
-    return f"{loss}; it owns {_listed(owned[:1])}" if loss and owned else loss
+    owned = [it for it in session.ephemerals if not (after.permits(it, WRITE) or is_hold(it))]
+    if loss and owned:
+        return f"{loss}; it owns {_listed(owned[:1])}"
+    if before.is_unlimited and after.grants and any(map(is_hold, session.ephemerals)):
+        return f"{loss}; its caches, if it runs quorate 0.2.0 or older"
+    return loss
 
 
 def _listed(paths: list[bytes]) -> str:
