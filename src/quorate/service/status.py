@@ -48,7 +48,7 @@ def without_paths(status: dict[str, Any]) -> dict[str, Any]:
     """A node's status for a caller who must not learn the names of znodes."""
     status = {**status, "objects_frozen": ["(hidden)" for _ in status["objects_frozen"]]}
     if "group" in status:
-        losses = [{**each, "paths": []} for each in status["group"]["losses"]]
+        losses = [{**each, "text": "(hidden)", "paths": []} for each in status["group"]["losses"]]
         status["group"] = {**status["group"], "losses": losses}
     return status
 

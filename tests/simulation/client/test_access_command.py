@@ -90,3 +90,12 @@ async def test_mistakes_change_nothing(cluster, client):
         with pytest.raises(quorate.Refused, match="no such"):
             await run(ops, edits.revoke, b"/a", ("sasl", "typo"), if_nothing="no such grant")
     assert not cluster.tree().state.gate.encoded
+
+
+@in_virtual_time(**WITH_OPERATOR)
+async def test_a_long_name_does_not_prevent_a_revocation(cluster):
+    """The node cuts it off within a character."""
+    async with two_teams(cluster) as (ops, _, b):
+        await b.create("/b/" + "é" * 3_000, ephemeral=True)
+        await run(ops, edits.revoke, b"/b", ("digest", "b"))
+        assert cluster.tree().state.gate.policy.grants == [grant("/a", "a")]

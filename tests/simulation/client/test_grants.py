@@ -4,7 +4,9 @@ import pytest
 
 import quorate
 from quorate.protocol.access import Grant
+from quorate.protocol.reconciling import Loss
 from quorate.service.dns import Zone
+from quorate.service.status import without_paths
 from quorate.tree.acl import READ
 from quorate.tree.tree import Tree
 from support.teams import WITH_OPERATOR, grant, set_policy, two_teams
@@ -50,3 +52,12 @@ async def test_a_snapshot_has_the_policy(cluster):
         assert copy.digest() != cluster.tree().digest()
     copy.restore(without)
     assert not copy.state.is_gated
+
+
+@in_virtual_time(groups=2)
+async def test_a_public_status_names_no_path(cluster, client):
+    """Losses and frozen objects still show that they exist."""
+    cluster.tree().state.group.trust.note([Loss(1, "/secret: it is empty", [b"/secret/x"])])
+    status = without_paths(cluster.leader().core.status() | {"objects_frozen": ["/secret/o"]})
+    assert "secret" not in str(status)
+    assert len(status["objects_frozen"]) == len(status["group"]["losses"]) == 1

@@ -104,9 +104,12 @@ class Cluster:
         found: list[tuple[int, SessionRow]] = []
         for group in self.policies:
             last = 0
-            while page := await self._ask(group, access.sessions(last)):
-                found += [(group, row) for row in page]
-                last = page[-1].session_id
+            try:
+                while page := await self._ask(group, access.sessions(last)):
+                    found += [(group, row) for row in page]
+                    last = page[-1].session_id
+            except QuorateError as error:  # it must not hold up a revocation
+                self.failures[group] = error
         return found
 
     async def usage(self) -> dict[int, dict[bytes, Allowance]]:

@@ -106,4 +106,4 @@ def loss_of(session: SessionRow, old: Policy, new: Policy) -> str:
 
 
 def _listed(paths: list[bytes]) -> str:
-    return ", ".join(path.decode() for path in sorted(paths))
+    return ", ".join(path.decode(errors="replace") for path in sorted(paths))  # some are cut off
