@@ -105,7 +105,10 @@ class SimulatedCluster:
 
     Attributes:
         groups: each group's ``VirtualCluster`` by its number, for faults of disks and peer links.
+        checks_groups: supervisors compare the groups all the time, as real ones do; that is slow.
     """
+
+    checks_groups = False
 
     def __init__(self, *, nodes=1, groups=1, seed=0, apart_ms=0, replica=None, **service):
         self.world = World(seed)
@@ -152,8 +155,13 @@ class SimulatedCluster:
 
     def _supervise(self, space):
         for node in self.sockets.hosts.values():
-            if node.alive and node not in self._supervisors and node.core.has_supervisor_work():
-                self._supervisors[node] = NodeSupervisor(node, space, lambda *_: None)
+            is_free, watches = node.alive and node not in self._supervisors, self.checks_groups
+            if is_free and (
+                node.core.has_supervisor_work() or (watches and node.core.group_report())
+            ):
+                self._supervisors[node] = NodeSupervisor(
+                    node, space, lambda *_: None, watches=watches
+                )
         for node, supervisor in list(self._supervisors.items()):
             supervisor.sample()
             if supervisor.is_over:

@@ -38,6 +38,7 @@ async def test_operators_at_once_lose_no_change(cluster, seed):
 @in_virtual_time(groups=2, limit_seconds=300, **WITH_OPERATOR)
 async def test_a_revocation_does_not_wait_for_a_group_that_is_down(cluster):
     """The command says that it is incomplete, and the other groups pass the change on."""
+    cluster.checks_groups = True
     async with two_teams(cluster), cluster.connect(cluster.hosts(2), auth=login("ops")) as ops:
         with cluster.stop():
             with pytest.raises(quorate.OutcomeUnknown, match="group 1"):
