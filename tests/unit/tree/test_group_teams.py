@@ -96,3 +96,11 @@ def test_a_report_of_a_turn_neither_misleads_nor_delays_another_team():
     ask = Part(OpCode.TURN, ASK.pack(0, 0))
     own, other = [Turn(*TURN.unpack(each.do(ask).body)) for each in (b, a)]
     assert (own.shared, other.shared, other.pause_ms) == (1, 0, 200)
+
+
+def test_a_grant_of_the_root_prepares_no_ephemeral():
+    """Its number takes this name out of the system's paths; its finish would need the session."""
+    space, a, _ = two_teams()
+    space.trees[1].state.set_policy(Policy(2, True, {}, [Grant(b"/", "sasl", "a", ALL)], {}))
+    assert a.send(prepare(space.new_id(2), wire.create(b"/zookeeper", b"", 3))).error
+    assert not space.trees[1].state.group.ledger.prepared

@@ -169,13 +169,13 @@ def _admit_parts(
             hand_over.admit(state, group, session, part, home)
             return part
         path = part.path
-        if not state.gate.permits(session, path, READ):
-            continue  # applying it says NO_AUTH, whatever is there
         if isinstance(part, Create):
             is_refused = part.flags in _EPHEMERAL_MODES
         else:  # not even a check: a copy of an object may differ, and a ledger must not
-            is_refused = path in state.objects or parent_of(path) in state.objects
+            is_object = path in state.objects or parent_of(path) in state.objects
+            is_refused = is_object and state.gate.permits(session, path, READ)  # else it is NO_AUTH
         if is_refused or is_within(path, SYSTEM):
+            state.gate.require(session, path, READ)
             raise across_shards(session)
     return None
 
