@@ -73,6 +73,9 @@ class Outsider:
         for probe, reply in await self.answers(None):
             if not error_of(probe, reply) and probe.opcodes[-1] not in allowed:
                 self.findings.setdefault(f"{probe} succeeds", None)
+            # The ACL of the members would hide a missing check, but it is consulted last.
+            if probe.opcodes == (Op.RECONFIG,) and reply.error == ErrorCode.BAD_VERSION:
+                self.findings.setdefault(f"{probe} is examined", None)
 
     async def leave(self, secrets):
         """Await the events that are due, and search all that was heard for these bytes."""

@@ -1,5 +1,6 @@
 """How clients take turns at cutting, and share the cuts that count (docs/groups-protocol.md).
 
+Each team has its own turns.
 Both requests pass through the root group's log and need any one grant. Their replies come from
 soft state, so they must not be numbered: a stored reply has to be the same on every node.
 

@@ -32,7 +32,7 @@ from quorate.service.controls import OtherGroup
 from quorate.service.group_client import GroupClient
 from quorate.service.group_doubts import describe_doubt, describe_old_policy, describe_suspicion
 from quorate.service.settings import ServiceSettings
-from quorate.tree.cuts import cut
+from quorate.tree.cuts import cut_for_backup
 from quorate.tree.group import reconciling
 from quorate.tree.group.backup import awaits_others
 from quorate.tree.group.teams import scope_of
@@ -225,7 +225,7 @@ class GroupMember:
     def cut_for_backup(self, number: int, wait_ms: int, date_ms: int) -> None:
         """Apply the cut of a backup, however recent the last one is."""
         state = self._tree.state
-        is_accepted = cut(state, number, wait_ms, date_ms)
+        is_accepted = cut_for_backup(state, number, wait_ms, date_ms)
         armed = state.group.armed if state.group is not None else None
         if armed is not None and armed.number == number and not armed.is_cut:
             armed.is_cut = is_accepted

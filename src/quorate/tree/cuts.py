@@ -24,6 +24,8 @@ from quorate.protocol.cuts import (
 from quorate.protocol.jute import LONG, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
+from quorate.tree.cut_shares import COMMON_GAP_FACTOR, ROUND_MS, WAITING_MS
+from quorate.tree.group.teams import team_number
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner
 from quorate.tree.state import State, Transaction
@@ -53,11 +55,46 @@ def apply_cut(
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     if number < 1 or not 0 <= wait_ms <= wait_ms_max(state.level):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    retry_ms = _rest_ms(state)
-    is_accepted = not retry_ms and cut(state, number, wait_ms, txn.time_ms, txn.session.owner, xid)
+    if _is_shared(state):
+        is_accepted, retry_ms = _cut_for_team(state, txn, number, wait_ms, xid)
+    else:
+        retry_ms, asker = _rest_ms(state), txn.session.owner
+        is_accepted = not retry_ms and cut(state, number, wait_ms, txn.time_ms, asker, xid)
     txn.zxid = state.zxid
     answer = encode_answer(CutAnswer(is_accepted, state.mark, retry_ms))
     return encode_reply(xid, txn.zxid, 0, answer) if with_reply else b""
+
+
+def _is_shared(state: State) -> bool:
+    """Whether teams compete for cuts. On a single cluster each can use the cuts of the others."""
+    return state.gate.policy.is_enabled and state.group is not None
+
+
+def _cut_for_team(
+    state: State, txn: Transaction, number: int, wait_ms: int, xid: int
+) -> tuple[bool, int]:
+    """Whether the cut is accepted, and else when to try again."""
+    shares, now_ms, date_ms = state.cut_shares, state.time_ms, txn.time_ms
+    team = team_number(state.gate, txn.session)
+    if own_ms := shares.resting.left_ms(team, now_ms):
+        return False, own_ms
+    common_ms = max(GAP_MS_MIN, COMMON_GAP_FACTOR * wait_ms)
+    retry_ms = max(_rest_ms(state), shares.kept_ms(team, common_ms, now_ms, date_ms))
+    may_cut = not retry_ms and number <= _team_mark_max(date_ms)
+    if not (may_cut and cut(state, number, wait_ms, date_ms, txn.session.owner, xid)):
+        shares.waiting.put(team, WAITING_MS, now_ms)
+        return False, retry_ms
+    shares.resting.put(team, _rest_ms(state), now_ms)
+    state.cut_due_ms = now_ms + common_ms
+    return True, 0
+
+
+def cut_for_backup(state: State, number: int, wait_ms: int, date_ms: int) -> bool:
+    """Like ``cut``; a backup awaits no rest, and goes before all teams."""
+    is_accepted = cut(state, number, wait_ms, date_ms)
+    if _is_shared(state):
+        state.cut_shares.keep_for_backup(wait_ms, state.time_ms, is_accepted=is_accepted)
+    return is_accepted
 
 
 def _rest_ms(state: State) -> int:
@@ -74,13 +111,22 @@ def cut(
         return False
     state.mark, group = number, state.group
     wait_ms = 0 if group is None else wait_ms
-    earlier_ms = state.long_wait_ms if _rest_ms(state) else 0  # a backup does not await the rest
+    is_early = _rest_ms(state) > 0 or bool(state.cut_shares.resting.teams(state.time_ms))
+    earlier_ms = state.long_wait_ms if is_early else 0  # backups and other teams may come early
     state.long_wait_ms = max(earlier_ms, wait_ms if wait_ms > SHORT_WAIT_MS else 0)
     state.cut_due_ms = state.time_ms + max(GAP_MS_MIN, GAP_FACTOR * wait_ms)
     state.views.add(View(number, None if group is None else group.shards, state.time_ms, date_ms))
     state.listen(state.views)
     state.commit_wait.begin(wait_ms, asker, xid)
     return True
+
+
+def admit_mark(state: State, txn: Transaction, mark: int) -> None:
+    """Refuse a team's step that would raise the mark out of turn; it may have made the mark up."""
+    if mark > state.mark and (team := team_number(state.gate, txn.session)):
+        kept_ms = state.cut_shares.kept_ms(team, 0, state.time_ms, txn.time_ms)
+        if kept_ms or mark > _team_mark_max(txn.time_ms):
+            raise Refused(ErrorCode.CONFLICT)
 
 
 def carry_mark(state: State, mark: int, date_ms: int) -> None:
@@ -100,6 +146,14 @@ def _mark_max(date_ms: int) -> int:
     return min(_MARKS_AT_FIRST + max(date_ms, 0) * _MARKS_PER_MS, _MARK_MAX)
 
 
+def _team_mark_max(date_ms: int) -> int:
+    """Rises only when a slot begins, so that its team finds numbers that all groups accept.
+
+    It lags by a round, to stay below ``_mark_max`` also in a group whose date is behind.
+    """
+    return _mark_max(date_ms - date_ms % ROUND_MS - ROUND_MS)
+
+
 def sweep_views(state: State, now_ms: int) -> None:
     """Call on each tick; without views, writes pay nothing again."""
     state.views.sweep(now_ms)
@@ -109,14 +163,17 @@ def sweep_views(state: State, now_ms: int) -> None:
 
 def encode_cuts(state: State) -> bytes:
     """What is replicated, for snapshots and the digest; empty before the first cut."""
-    wait = LONG.pack(state.long_wait_ms) if state.long_wait_ms else b""
-    return LONG.pack(state.mark) + LONG.pack(state.cut_due_ms) + wait if state.mark else b""
+    shares = state.cut_shares.encode()
+    more = LONG.pack(state.long_wait_ms) + shares if state.long_wait_ms or shares else b""
+    return LONG.pack(state.mark) + LONG.pack(state.cut_due_ms) + more if state.mark or more else b""
 
 
 def read_cuts(state: State, reader: Reader) -> None:
     """Inverse of ``encode_cuts``; raises ``RemoteProtocolError`` if it is malformed."""
     state.mark, state.cut_due_ms = reader.int64(), reader.int64()
     state.long_wait_ms = reader.int64() if reader.at < reader.end else 0
+    if reader.at < reader.end:
+        state.cut_shares.read(reader)
     state.views.loaded_mark = state.mark
 
 

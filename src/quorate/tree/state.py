@@ -36,6 +36,7 @@ from quorate.replication.log_state import LEVEL_WITH_RUNNERS
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.changes import ChangeListener
 from quorate.tree.commit_wait import CommitWait
+from quorate.tree.cut_shares import CutShares
 from quorate.tree.digest import Digest
 from quorate.tree.effects import Effects
 from quorate.tree.exposures import Exposures
@@ -163,6 +164,7 @@ class State:
         self.listeners: list[ChangeListener] = []
         self.is_observed = False
         self.mark = self.cut_due_ms = self.long_wait_ms = 0
+        self.cut_shares = CutShares()
         self.views = Views(self.host)
         self.zxid = self.size_bytes = self.guessed_bytes = 0
         self.guesses: dict[bytes, int] = {}

@@ -8,7 +8,6 @@ from functools import partial
 
 import pytest
 
-import quorate
 from quorate.lab.simulation.workloads.groups.namespace import SECRET as GROUPS_SECRET
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue
@@ -41,6 +40,7 @@ GRANTS = [
     Grant(b"/teams/b", "sasl", "b", ALL),
     Grant(TOP.encode(), "sasl", "leaver", ALL),
 ]
+UNEXAMINED = (ErrorCode.NO_AUTH, ErrorCode.UNIMPLEMENTED)
 A = login("hush")
 OUTSIDERS = {login("b"): True, None: False}
 simulated = partial(
@@ -176,7 +176,7 @@ async def test_outsiders_neither_see_nor_end_what_is_under_way(cluster):
 @pytest.mark.long
 @simulated(nodes=3, read_only=True)
 async def test_outsiders_get_nothing_from_a_node_without_a_quorum(cluster):
-    """Only such a node relays deltas, as it does for the team."""
+    """Only such a node relays deltas, as it does for the team. A reader may not give it any."""
     await lock_down(cluster)
     async with member(cluster) as ann, member(cluster) as bob, at_work(ann, bob):
         pass
@@ -188,6 +188,10 @@ async def test_outsiders_get_nothing_from_a_node_without_a_quorum(cluster):
             every = probes(f"{HOME}/hush-merging".encode(), Scene())
             replies = await wire.ask([it for it in every if it.opcodes == (Op.RELAY,)])
             assert [SECRET in reply.body for reply in replies] == [True, True]
+        async with session(cluster, login("reader"), node, is_read_only=True) as wire:
+            replies = await wire.ask([it for it in every if it.opcodes == (Op.RELAY,)])
+            errors = [reply.error for reply in replies]
+            assert errors == [ErrorCode.OK, ErrorCode.NO_AUTH], "outsiders got through"
         async with sweep(cluster, [node], insider=None, kinds=[True]):
             pass
 
@@ -205,10 +209,12 @@ async def test_a_reader_changes_nothing(cluster):
             for path in list(cluster.tree().state.znodes):
                 for probe, reply in await reader.answers(path):
                     is_write = probe.opcodes[-1] in WRITES - {Op.CLAIM}
-                    if is_write and not error_of(probe, reply):
+                    error = error_of(probe, reply)
+                    is_examined = probe.opcodes[-1] is Op.EXCHANGE and error not in UNEXAMINED
+                    if is_examined or (is_write and not error):
                         changes.add(str(probe))
             assert (await wire.call(*zk.get(Op.GET_DATA, f"{HOME}/hush-ttl".encode()))).data()
-        assert not changes
+        assert not changes, "outsiders got through"
         await asyncio.sleep(3)
         assert contents(cluster.nodes()) == before
 
@@ -293,27 +299,6 @@ async def test_a_watch_hears_of_a_move_only_after_its_login(cluster, kind):
         assert [decode_event(frame)[1] for frame in wire.events] == [HOME.encode()]
 
 
-@pytest.mark.long
-@pytest.mark.xfail(reason="all teams share the turns at cuts", raises=quorate.TimedOut)
-@simulated(groups=2)
-async def test_a_team_that_repeats_its_cuts_leaves_another_its_snapshots(cluster):
-    """Long waits make a group rest; docs/groups.md names this limit."""
-
-    async def repeat(wire):
-        while True:
-            await wire.open_view(wait_ms=1_000)
-
-    await lock_down(cluster)
-    async with member(cluster) as ann, session(cluster, login("b")) as wire:
-        cutting = asyncio.ensure_future(repeat(wire))
-        try:
-            await asyncio.sleep(0.1)
-            async with ann.snapshot(timeout_ms=15_000) as then:
-                await then.get("/")
-        finally:
-            cutting.cancel()
-
-
 def without_check(place):
     """The mutant in which the gate permits all that this ``module.function`` asks."""
 
@@ -341,10 +326,13 @@ CHECKS = {
         reads.read teams.scope_of view_reads._find view_reads.read watch_requests._is_granted
         watches._granted watches.fire writes._pass_gate writes._pass_gate_to_delete writes.check
         writes.check_unchanged writes.raise_counter writes.set_acl writes.set_data
+        rare_requests._answer_reconfig
     """,
     test_outsiders_neither_see_nor_end_what_is_under_way: """
         reads._pending reads.granted_in hand_over.encode_moves
     """,
+    test_a_reader_changes_nothing: "merging.apply_exchange",
+    test_outsiders_get_nothing_from_a_node_without_a_quorum: "relay.answer",
 }
 
 

@@ -37,6 +37,7 @@ def in_view(part):
 
 def knows_no_teams(patches):
     patches.put(teams, "team_of", lambda *_: {})
+    patches.put(teams, "team_number", lambda *_: 0)
 
 
 @pytest.mark.parametrize("path", [b"/a/far", b"/a/near", b"/a/locked", b"/a/missing"])
@@ -95,7 +96,7 @@ def test_a_report_of_a_turn_neither_misleads_nor_delays_another_team():
     b.do(CUT, Part(OpCode.END_TURN, END.pack(1, 10, 11_000)))
     ask = Part(OpCode.TURN, ASK.pack(0, 0))
     own, other = [Turn(*TURN.unpack(each.do(ask).body)) for each in (b, a)]
-    assert (own.shared, other.shared, other.pause_ms) == (1, 0, 200)
+    assert (own.shared, other.shared, other.pause_ms) == (1, 0, 0)
 
 
 def test_a_grant_of_the_root_prepares_no_ephemeral():
@@ -104,3 +105,16 @@ def test_a_grant_of_the_root_prepares_no_ephemeral():
     space.trees[1].state.set_policy(Policy(2, True, {}, [Grant(b"/", "sasl", "a", ALL)], {}))
     assert a.send(prepare(space.new_id(2), wire.create(b"/zookeeper", b"", 3))).error
     assert not space.trees[1].state.group.ledger.prepared
+
+
+def test_the_shares_of_cuts_are_in_snapshots_and_the_digest():
+    """They decide which cuts and transactions a node refuses."""
+    space, a, b = two_teams()
+    tree, copy = space.trees[1], Tree()
+    b.do(CUT)
+    before = tree.digest()
+    a.do(CUT)
+    copy.restore(list(tree.snapshot()))
+    assert copy.digest() == tree.digest() != before
+    shares = copy.state.cut_shares
+    assert [len(each.teams(1_000)) for each in (shares.resting, shares.waiting)] == [1, 1]

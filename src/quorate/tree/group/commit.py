@@ -18,7 +18,6 @@ from typing import Final, TypeAlias
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.protocol.cut_turns import TURN
-from quorate.protocol.cuts import GAP_MS_MIN
 from quorate.protocol.directory import read_directory
 from quorate.protocol.groups import (
     TransactionId,
@@ -195,6 +194,7 @@ def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise Refused(ErrorCode.CONFLICT)
     if len(ledger.committed) >= COMMITTED_MAX or not _is_decidable(state, txn_id):
         raise Refused(ErrorCode.CONFLICT)
+    cuts.admit_mark(state, txn, mark)
     caution.admit_step(group, parts)
     if (change := _regroup_in(parts)) is not None:
         if roster.admit(state, group, session, change, group.number)[1:] != sorted(others):
@@ -241,6 +241,8 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
         raise Refused(ErrorCode.CONFLICT)
     if is_commit and prepared.is_hand_over and _seal_awaits_transactions(group):
         raise Refused(ErrorCode.CONFLICT)
+    if is_commit:
+        cuts.admit_mark(state, txn, mark)
     group.ledger.release(txn_id)
     quota_holds.release(state, txn_id)
     group.is_freed = True
@@ -346,19 +348,18 @@ def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> t
 
 def _turn(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     state.gate.require_some_grant(txn.session)
-    team = teams.team_of(state.gate, txn.session)
+    turns = group.cut_turns.of_team(teams.team_number(state.gate, txn.session))
     floor, max_age_ms = reader.int64(), reader.int32()
     long_wait_ms = reader.int32() if reader.at < reader.end else 0
-    turn = group.cut_turns.ask(state.mark, floor, max_age_ms, state.time_ms, long_wait_ms, team)
+    turn = turns.ask(state.mark, floor, max_age_ms, state.time_ms, long_wait_ms)
     return False, TURN.pack(*turn)
 
 
 def _end_turn(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     state.gate.require_some_grant(txn.session)
     counted, wait_ms, rest_ms = reader.int64(), reader.int32(), reader.int32()
-    if team := teams.team_of(state.gate, txn.session):  # only a cut earns a rest
-        rest_ms = min(rest_ms, 2 * max(state.cut_due_ms - state.time_ms, GAP_MS_MIN))
-    group.cut_turns.end(state.mark, counted, wait_ms, rest_ms, state.time_ms, team)
+    turns = group.cut_turns.of_team(teams.team_number(state.gate, txn.session))
+    turns.end(state.mark, counted, wait_ms, rest_ms, state.time_ms)
     return False, b""
 
 

@@ -6,6 +6,9 @@ free, so half at most.
 
 from __future__ import annotations
 
+from hashlib import sha256
+
+from quorate.protocol.jute import INT, encode_buffer
 from quorate.protocol.shards import SHARDS_MAX, Scope
 from quorate.tree.acl import ADMIN, READ, Identities
 from quorate.tree.cache_locks import folders_above
@@ -27,6 +30,15 @@ def scope_of(gate: Gate, session: Session) -> Scope | None:
 def team_of(gate: Gate, session: Session) -> dict[bytes, int]:
     """The grants of a session that has some; empty if they do not confine it."""
     return {} if gate.permits(session, ROOT, ADMIN) else gate.rights_of(session).grants
+
+
+def team_number(gate: Gate, session: Session) -> int:
+    """Names the session's team, alike in all groups; 0 if no grants confine it."""
+    if gate.permits(session, ROOT, ADMIN):
+        return 0
+    grants = gate.rights_of(session).grants
+    rows = [encode_buffer(top) + INT.pack(grants[top]) for top in sorted(grants)]
+    return 1 + int.from_bytes(sha256(b"".join(rows)).digest()[:7], "big")
 
 
 def may_prepare(gate: Gate, group: Group, session: Session) -> bool:
