@@ -20,6 +20,7 @@ from quorate.service.batch import (
     AddIdentities,
     Attach,
     BackupCut,
+    Dismiss,
     Expire,
     Found,
     Frames,
@@ -90,6 +91,7 @@ RUNS: dict[str, Any] = {
     "run audit": Audit(1, 77, (b"/a", b"/b"), b"data"),
     "run found": Found(2, 3, b"namespace"),
     "run backup": BackupCut(9),
+    "run dismiss": Dismiss(7, (3, 4)),
     "run ran": Ran(7, 3, b"outcome"),
 }
 HELLO = Hello("c1" * 16, 2, "d2" * 16, 3, 0x0102030405060708, version=2, version_min=2)

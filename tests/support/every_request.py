@@ -38,6 +38,7 @@ def questions(path):
         Question.POLICY: b"",
         Question.SESSIONS: LONG.pack(0),
         Question.USAGE: b"",
+        Question.SUPERUSERS: b"",
         Question.CACHE_LOCKS: text(path) + text(b""),
         Question.EXPOSURE: b"",
     }

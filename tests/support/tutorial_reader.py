@@ -95,7 +95,7 @@ class Reader:
         status = self._folder / "status"
         status.write_text("")
         typed = re.sub(r"PID(\d)", lambda node: self._numbers[f"410{node[1]}"], command)
-        self._shell.stdin.write(f"{{ {typed} }} </dev/null; echo $? >status\n".encode())
+        self._shell.stdin.write(f"{{ {typed} }} </dev/null; echo $? >|status\n".encode())
         self._shell.stdin.flush()
         code = wait_until(status.read_text, PATIENCE, f"{command} ends")
         may_fail = command.startswith(("pytest", *ONLY_LOOKS))  # their output is compared

@@ -36,6 +36,7 @@ class Question(IntEnum):
     USAGE = 2  # -> quotas, with what this group uses in place of the limits; for superusers
     CACHE_LOCKS = 3  # ``cache_layout.py``; for those who may read the cached znode
     EXPOSURE = 4  # -> int Exposure | long mzxid, of the actors' secret at the path; for writers
+    SUPERUSERS = 5  # -> strings, the SASL users in this node's setting; for superusers
 
 
 class Exposure(IntEnum):

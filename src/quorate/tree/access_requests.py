@@ -19,7 +19,7 @@ from quorate.protocol.access import (
     read_policy,
 )
 from quorate.protocol.cache_layout import encode_survey
-from quorate.protocol.jute import INT, LONG, Reader
+from quorate.protocol.jute import INT, LONG, Reader, encode_strings
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.log_state import LEVEL_WITH_ACCESS
@@ -109,6 +109,9 @@ def answer(state: State, session: Session, reader: Reader) -> bytes:
         return encode_policy(state.gate.policy)
     if question == Question.SESSIONS:
         return _sessions(state, reader)
+    if question == Question.SUPERUSERS:
+        known = sorted(state.exposures.superusers)
+        return encode_strings([name.encode() for scheme, name in known if scheme == "sasl"])
     if question == Question.USAGE:
         return encode_quotas(state.usage())
     raise Refused(ErrorCode.UNIMPLEMENTED)

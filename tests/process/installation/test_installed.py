@@ -21,7 +21,7 @@ import click
 import newest_python
 import pytest
 
-from quorate import connect_sync
+from quorate import NoAuth, QuotaExceeded, Sasl, connect_sync
 from quorate.cli.main import cli
 from quorate.cli.shell.group import COMMANDS as SHELL_COMMANDS
 from quorate.lab.simulation.workloads.catalogue import workload_names
@@ -30,6 +30,7 @@ from support.harness import PATIENCE, Cluster, Node, run_quorate, wait_until
 from support.installation import Installation, check_is_current, install_wheel
 from support.ports import HOST, free_base_port, free_ports
 from support.shop import Stock
+from support.teams import digest_id
 from support.till import Till
 
 Test = Callable[..., None]
@@ -150,6 +151,33 @@ def test_compiled_modules_are_what_runs(quorate: Installation) -> None:
 
 
 # ---- nodes --------------------------------------------------------------------------------------
+
+
+@runs(
+    *("access enable", "access grant", "access revoke", "access show"),
+    *("access user add", "access user rotate", "access user remove"),
+)
+def test_a_team_comes_and_goes(quorate: Installation) -> None:
+    """Its user writes within its grant and quota, with the password of the day."""
+    with quorate.cluster(1, "--super-digest", digest_id("super")) as cluster:
+        quorate.start(cluster)
+        ops = ("--servers", cluster.servers, "--auth", "super:pw-super", "--json")
+        access = lambda *words: json.loads(quorate("access", *words, *ops))
+        access("enable")
+        access("user", "add", "a")
+        access("grant", "/a", "sasl:a", "--quota", "1MiB,2")
+        access("grant", "/a", "--quota", "2MiB")
+        password = access("user", "rotate", "a")["password"]
+        access("user", "rotate", "a", "--finish")
+        with connect_sync(cluster.servers, auth=Sasl("a", password)) as client:
+            client.create("/a/x")
+            with pytest.raises(QuotaExceeded):
+                client.create("/a/y")
+            assert access("show")["quotas"][0]["znodes"] == 2
+            assert access("revoke", "/a", "sasl:a")["sessions"][0]["loses"] == "/a"
+            with pytest.raises(NoAuth):
+                client.get("/a/x")
+        assert access("user", "remove", "a")["changes"] == ["remove user a"]
 
 
 @runs("serve", "status", "log inspect", "log verify", "replay")

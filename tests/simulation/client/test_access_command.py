@@ -79,7 +79,7 @@ async def test_a_rotation_is_not_finished_under_a_session(cluster):
     assert cluster.tree().state.gate.policy.users == {"u": [secrets_of("u", "new")]}
 
 
-@in_virtual_time(**WITH_OPERATOR)
+@in_virtual_time(superusers=frozenset({("sasl", "root")}), **WITH_OPERATOR)
 async def test_mistakes_change_nothing(cluster, client):
     """Not even on an open cluster may anybody but a superuser set the policy."""
     with pytest.raises(quorate.Refused, match="only a superuser"):
@@ -88,6 +88,8 @@ async def test_mistakes_change_nothing(cluster, client):
         for path in ("/zookeeper/quota", "a", "/a//b", "/a/.."):
             with pytest.raises(quorate.UsageError, match="path"):
                 await run(ops, edits.grant, path.encode(), [grant(path, "a")], None)
+        with pytest.raises(quorate.Refused, match="no grant would confine"):
+            await run(ops, edits.add_user, "root", secrets_of("root", "pw"))
         with pytest.raises(quorate.Refused, match="no such"):
             await run(ops, edits.revoke, b"/a", ("sasl", "typo"), if_nothing="no such grant")
     assert not cluster.tree().state.gate.encoded

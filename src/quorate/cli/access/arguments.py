@@ -10,14 +10,20 @@ from typing import Final
 import click
 
 from quorate.cli.options import naming
-from quorate.cli.shell.access import parse_entries
 from quorate.client.password_file import read_password
 from quorate.errors import UsageError
 from quorate.node.settings.units import parse_count, parse_size_bytes
 from quorate.protocol.access import UNLIMITED, Allowance
+from quorate.protocol.identities import bare_id
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
-_SCHEMES: Final = ("sasl", "x509", "digest", "ip", "world")
+_IDS: Final = {
+    "sasl": "[^:,]+",
+    "x509": ".+=.+",
+    "digest": "[^:]+:[A-Za-z0-9+/]{22,86}=*",
+    "ip": ".+",
+    "world": "anyone",
+}
 
 
 def read_path(_context: click.Context, _argument: click.Parameter, text: str) -> bytes:
@@ -44,22 +50,27 @@ def read_identities(
     _context: click.Context, _argument: click.Parameter, texts: tuple[str, ...]
 ) -> list[tuple[str, str]]:
     """Scheme and id of each."""
-    for text in texts:
-        scheme, _, name = text.partition(":")
-        is_entry = scheme == "sasl" and re.search(r":[cdrwa]+$|,", name)
-        if scheme not in _SCHEMES or not name.strip() or not text.isprintable() or is_entry:
-            raise UsageError(
-                f"{text!r} is not an identity; write sasl:USER, x509:SUBJECT, digest:USER:HASH, "
-                "ip:NETWORK or world:anyone, with blanks between several"
-            )
-    return [(each.scheme, each.id) for each in parse_entries(f"{text}:r" for text in texts)]
+    return [_identity(text) for text in texts]
 
 
-def read_identity(context: click.Context, argument: click.Parameter, text: str) -> tuple[str, str]:
+def _identity(text: str) -> tuple[str, str]:
+    scheme, _, name = text.partition(":")
+    name = bare_id(scheme, name)
+    if not (scheme in _IDS and re.fullmatch(_IDS[scheme], name) and name.isprintable()):
+        raise UsageError(
+            f"{text!r} is not an identity; write sasl:USER, x509:CN=NAME, digest:USER:HASH, "
+            "ip:NETWORK or world:anyone, with blanks between several"
+        )
+    return scheme, name
+
+
+def read_identity(
+    _context: click.Context, _argument: click.Parameter, text: str
+) -> tuple[str, str]:
     """One that has a grant. That of a digest may lack its hash, which ``show`` hides."""
     if re.fullmatch("digest:[^:]+", text):
         return "digest", text.removeprefix("digest:")
-    return read_identities(context, argument, (text,))[0]
+    return _identity(text)
 
 
 def read_quota(

@@ -17,7 +17,7 @@ from quorate.cli.access.cluster import Cluster
 from quorate.cli.access.edits import loss_of
 from quorate.cli.columns import format_table
 from quorate.cli.options import print_json
-from quorate.errors import DidNotHappen, OutcomeUnknown, Refused, UsageError
+from quorate.errors import DidNotHappen, OutcomeUnknown, QuorateError, Refused, UsageError
 from quorate.printable import printable
 from quorate.protocol.access import Policy, SessionRow
 from quorate.protocol.access_changes import changes_between, describe_identity
@@ -77,17 +77,13 @@ class Change:
         is_everywhere = not cluster.failures and all(it == new for it in cluster.policies.values())
         if self.if_nothing and is_everywhere:
             raise Refused(self.if_nothing)
+        await _guard_superusers(cluster, old, new)
         rows = [_row(group, row, loss_of(row, old, new)) for group, row in await cluster.sessions()]
         self._result = {
             "changes": [each.text for each in changes_between(old, new)],
             "sessions": [row for row in rows if row["loses"]],
             "notes": self.notes(old, new),
         }
-        for scheme, name in await cluster.client.whoami():
-            if scheme == "sasl" and name in old.users and name not in new.users:
-                raise Refused(
-                    f"you are logged in as {name}; let another superuser remove that user"
-                )
         return old, new
 
     async def _make(self, cluster: Cluster) -> None:
@@ -118,7 +114,7 @@ class Change:
             print_json({"outcome": state, **result, "password": password or None})
             return
         if password:
-            click.echo(password)
+            _print_password(password, is_sure=state == "done")
         lines = [f"{state}: {text}" for text in result["changes"]] or ["nothing to change"]
         if sessions := result["sessions"]:
             rows = [
@@ -131,6 +127,30 @@ class Change:
             lines.append(f"and {len(more):,} more sessions; --json lists all")
         for line in lines + [f"note: {note}" for note in result["notes"]]:
             click.echo(printable(line), err=state != "dry run")
+
+
+async def _guard_superusers(cluster: Cluster, old: Policy, new: Policy) -> None:
+    for name in new.users.keys() - old.users.keys():
+        if await cluster.is_superuser(name):
+            raise Refused(
+                f"sasl:{name} is one of the nodes' `superusers`, so no grant would confine this "
+                "user; use another name. Operators' passwords belong in `sasl_users`"
+            )
+    for name in old.users.keys() - new.users.keys():
+        if ("sasl", name) in await cluster.client.whoami():
+            raise Refused(f"you are logged in as {name}; let another superuser remove that user")
+
+
+def _print_password(password: str, *, is_sure: bool) -> None:
+    try:
+        click.echo(password)
+    except OSError as error:
+        raise QuorateError(
+            f"the new password is lost, because standard output failed ({error.strerror}); set "
+            "another with `quorate access user rotate --force`"
+        ) from None
+    if not is_sure:
+        click.echo("keep the new password: it may be valid already", err=True)
 
 
 def _row(group: int, session: SessionRow, loss: str) -> dict[str, Any]:

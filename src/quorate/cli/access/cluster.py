@@ -112,6 +112,11 @@ class Cluster:
                 self.failures[group] = error
         return found
 
+    async def is_superuser(self, user: str) -> bool:
+        """Whether the settings of any group make a SASL user one."""
+        answers = await self._ask_each(list(self.policies), access.superusers)
+        return any(user.encode() in names for names in answers.values())
+
     async def usage(self) -> dict[int, dict[bytes, Allowance]]:
         """How much of each quota is used, by group."""
         return await self._ask_each(list(self.policies), access.usage)

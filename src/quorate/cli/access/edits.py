@@ -60,14 +60,15 @@ def _passwords(name: str, policy: Policy) -> list[Secrets]:
 
 
 def grant(path: bytes, grants: list[Grant], quota: Allowance | None, policy: Policy) -> Policy:
-    """Set these identities' permissions at a path, and its quota unless that is None."""
+    """Set these identities' permissions at a path, and the limits that ``quota`` has."""
     replaced = {each[:3] for each in grants}
     kept = [each for each in policy.grants if each[:3] not in replaced]
     quotas = dict(policy.quotas)
     if quota == (UNLIMITED, UNLIMITED):
         quotas.pop(path, None)
     elif quota is not None:
-        quotas[path] = quota
+        limiting = quotas.get(path, quota) if quota.znodes == UNLIMITED else quota
+        quotas[path] = Allowance(quota.size_bytes, limiting.znodes)
     return policy._replace(grants=sorted({*kept, *grants}), quotas=quotas)
 
 

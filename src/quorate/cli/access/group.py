@@ -159,7 +159,7 @@ def remove(name: str, **options: Any) -> None:
     "--quota",
     callback=arguments.read_quota,
     metavar="SIZE[,ZNODES]",
-    help="Limit the subtree, as in 100MiB,50000; `none` removes the limit.",
+    help="Limit the subtree, as in 100MiB,50000; `none` removes both limits.",
 )
 @_change_options
 def grant(

@@ -50,6 +50,11 @@ def sessions(after_id: int) -> Request[list[SessionRow]]:
     return inquiry(Question.SESSIONS, read_session_rows, more=LONG.pack(after_id))
 
 
+def superusers() -> Request[list[bytes]]:
+    """The SASL users whom one node's settings make superusers."""
+    return inquiry(Question.SUPERUSERS, lambda reader: reader.strings())
+
+
 def set_policy(policy: Policy, replaced_version: int) -> Request[None]:
     """Replace the policy of one group. It is idempotent, so it is sent again as a read is."""
     body = encode_buffer(_ANY_GROUP) + LONG.pack(replaced_version)
