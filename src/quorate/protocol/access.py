@@ -35,7 +35,7 @@ class Question(IntEnum):
     SESSIONS = 1  # long id -> some of the sessions after it, in order; for superusers
     USAGE = 2  # -> quotas, with what this group uses in place of the limits; for superusers
     CACHE_LOCKS = 3  # ``cache_layout.py``; for those who may read the cached znode
-    EXPOSURE = 4  # -> int Exposure | long mzxid, of the actors' secret at the path; for writers
+    EXPOSURE = 4  # of an actors' secret, for writers -> int Exposure | long mzxid | bool enabled
     SUPERUSERS = 5  # -> strings, the SASL users in this node's setting; for superusers
 
 

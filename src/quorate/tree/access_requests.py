@@ -144,6 +144,8 @@ def _exposure(state: State, session: Session, path: bytes) -> bytes:
     stored = state.znodes.get(path)
     if stored is None:
         raise Refused(ErrorCode.NO_NODE)
-    written = (unpack(stored) if isinstance(stored, bytes) else stored).mzxid
-    exposure = state.exposures.of(state.gate.policy, path, written, state.zxid)
-    return INT.pack(exposure) + LONG.pack(written)
+    znode, policy = unpack(stored) if isinstance(stored, bytes) else stored, state.gate.policy
+    # An object's later states follow from what its creator chose.
+    chosen = znode.czxid if path in state.objects else znode.mzxid
+    exposure = state.exposures.of(policy, path, chosen, state.zxid)
+    return INT.pack(exposure) + LONG.pack(znode.mzxid) + bytes([policy.is_enabled])

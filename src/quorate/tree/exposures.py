@@ -16,6 +16,7 @@ from typing import Final
 from quorate.protocol.access import Exposure, Policy
 from quorate.tree.acl import WRITE
 from quorate.tree.paths import ROOT, parent_of
+from quorate.tree.rights import ACTORS_SECRET
 
 TOPS_MAX: Final = 10_000
 
@@ -39,8 +40,14 @@ class Exposures:
         """Count the secrets below ``top`` as exposed, up to those written at ``zxid``."""
         _note(self._zxids, top, zxid)
 
+    def note_finished(self, paths: list[bytes], zxid: int) -> None:
+        """Note the writes of a prepared transaction, whose author may have left since."""
+        for path in paths:
+            if path.endswith(ACTORS_SECRET):
+                self.note(path, zxid)
+
     def note_policy(self, old: Policy, new: Policy, zxid: int) -> None:
-        """Note who loses access with a new policy; a snapshot's replaces one of version 0."""
+        """Note who loses access with a new policy."""
         if not old.version or (new.is_enabled and not old.is_enabled):
             self.note(ROOT, zxid)
         kept = dict.fromkeys(new.grants)

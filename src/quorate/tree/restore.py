@@ -130,6 +130,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
         raise CorruptData(_NAME, offset, reason)
     state.quotas = Quotas.of(state)
     state.set_policy(state.gate.policy)  # only now can its quotas walk the tree
+    state.exposures.note(ROOT, state.zxid)  # a snapshot does not say who has left
     quota_holds.hold_all(state)
     state.update_accounting()
     wait_after_loading(state)

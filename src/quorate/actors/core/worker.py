@@ -79,7 +79,7 @@ class WorkerCore:
         self.active = ActivationPool(self.host, settings.active_max)
         self.counts: Counter[str] = Counter()
         self._suspects = SuspectQueue(self.host, self._is_responsive)
-        self.access, self.queued_bytes = Access(self.store, settings.acl), 0
+        self.access, self.queued_bytes = Access(self.store, settings.acl, self._challenge_peers), 0
         self.is_ready = self.is_stopping = self.is_over = False
         self.failure: Exception | None = None
         self._on_change, self._fibers = on_change, Fibers(self.fail)
@@ -190,10 +190,12 @@ class WorkerCore:
         watch = self._secret_watch
         yield from watch.open()
         while True:
-            if (yield from self.access.read_secret()):
-                for peer in list(self._peers):
-                    peer.challenge()
+            yield from self.access.read_secret()
             yield from watch.events()
+
+    def _challenge_peers(self) -> None:
+        for peer in list(self._peers):
+            peer.challenge()
 
     # ---- partitions ----------------------------------------------------------------------------
 

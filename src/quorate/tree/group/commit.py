@@ -299,6 +299,7 @@ def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: l
         state.enforce_quotas(is_enforced=True)
     if not happened:
         raise InvariantBroken(f"a prepared transaction failed: {results[:200].hex()}")
+    state.exposures.note_finished(prepared.exclusive, txn.zxid)
     return results
 
 

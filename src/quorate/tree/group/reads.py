@@ -21,7 +21,7 @@ from quorate.tree.group.hand_over import encode_moves, existing
 from quorate.tree.group.transfer_out import export
 from quorate.tree.paths import ROOT, SYSTEM
 from quorate.tree.refused import Refused
-from quorate.tree.rights import LOOK_UP
+from quorate.tree.rights import ACTORS_SECRET, LOOK_UP
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.watch_events import Watches
@@ -82,6 +82,8 @@ def must_wait(gate: Gate, group: Group, session: Session, frame: bytes) -> bool:
     if opcode == OpCode.GET_EPHEMERALS:
         return any(group.is_changing(path) for path in session.ephemerals)
     for _, path in granted_in(gate, session, frame, opcode):
+        if opcode == OpCode.GET_ACCESS and path.endswith(ACTORS_SECRET):
+            continue  # or a lock would keep the workers from learning that its holder has left
         if group.is_changing(path):
             return True
         if opcode in _OF_SUBTREE:
