@@ -11,7 +11,7 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   │   ├── NodeExists             the znode already exists
     │   │   ├── BadVersion             it changed since you read it
     │   │   ├── NotEmpty               it has children
-    │   │   ├── NoAuth                 its access control list denies the operation
+    │   │   ├── NoAuth                 its access control list denies it, or a grant is missing
     │   │   ├── EphemeralParent        ephemeral znodes have no children
     │   │   ├── QuotaExceeded          a quota would be exceeded
     │   │   ├── CallFailed             a call does not fit its replicated class, or exceeds a limit
@@ -120,7 +120,7 @@ class NotEmpty(Refused):
 
 
 class NoAuth(Refused):
-    """The znode's access control list denies this operation."""
+    """The znode's access control list denies this operation, or the client lacks a grant."""
 
 
 class EphemeralParent(Refused):
@@ -159,6 +159,13 @@ class CertificateRefused(AuthFailed, Unreachable):
     """TLS has failed, because one side lacks a certificate that the other accepts.
 
     It is also an ``Unreachable``: the client stays open, and works again once the files are right.
+    """
+
+
+class PasswordRefused(AuthFailed, Unreachable):
+    """The nodes refuse what a running client finds in its ``password_file``.
+
+    It is also an ``Unreachable``: the client stays open, and works again once both sides agree.
     """
 
 
@@ -234,13 +241,17 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.NODE_EXISTS: (NodeExists, "the znode already exists"),
     ErrorCode.BAD_VERSION: (BadVersion, "it has another version; read it again"),
     ErrorCode.NOT_EMPTY: (NotEmpty, "it has children"),
-    ErrorCode.NO_AUTH: (NoAuth, "its access control list does not permit this"),
+    ErrorCode.NO_AUTH: (
+        NoAuth,
+        "its access control list does not permit this, or the client has no grant for it",
+    ),
     ErrorCode.NO_CHILDREN_FOR_EPHEMERALS: (EphemeralParent, "its parent is ephemeral"),
     ErrorCode.QUOTA_EXCEEDED: (
         QuotaExceeded,
         (
             "a quota would be exceeded, or the cluster's data_max, or 100,000 ephemerals of a "
-            "session; delete data, or ask an operator for more room (see quorate access show)"
+            "session; delete data, or ask an operator for more room "
+            "(an operator can see the usage with quorate access show)"
         ),
     ),
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),

@@ -146,3 +146,15 @@ def test_a_rotation_under_load_fails_no_call_and_loses_no_lock(site):
         list(load)
     assert ops.set("/a", b"").version == len(durations) + 1
     assert all(hold.is_sure for hold in holds)
+
+
+def test_a_client_recovers_when_its_password_file_comes_late(site):
+    """A forced rotation has shut it out."""
+    ann = site.on_each_node("ann")[0]
+    password = site.access("user", "rotate", "ann")
+    with refusing([ann], quorate.AuthFailed, "password dropped"):
+        site.access("user", "rotate", "ann", "--finish", "--force")
+    site.write("ann", password)
+    wait_until(lambda: ann.state is quorate.State.CONNECTED, PATIENCE, "a new session")
+    with ann.lock("/a/l") as hold:
+        assert hold.is_sure

@@ -7,8 +7,9 @@ import pytest
 
 import quorate
 from quorate import AclEntry, Permission
+from quorate.node.security.sasl_users import UsersFile
 from quorate.protocol.actor_layout import SECRET, Actor, partition_of
-from simulation.actors.stage import staged
+from simulation.actors.stage import staged, staged_in_two_groups
 
 ANN = ("ann", "her password")
 
@@ -81,3 +82,43 @@ async def test_a_short_secret_stops_no_running_worker(on, caplog):
         await asyncio.sleep(0.01)
     await a.delete(SECRET)
     assert await b.actor("a", Safe).add() == 1
+
+
+def accept(cluster, folder, password, groups):
+    (path := folder / f"users-{password}").write_text(f"ann:{password}\n")
+    path.chmod(0o600)
+    for group in groups:
+        for node in cluster.nodes(group):
+            node.core.service.authenticator.find_user = UsersFile(str(path)).find
+
+
+@pytest.mark.parametrize("refusing", [[1], [2], [1, 2]])
+@staged_in_two_groups
+async def test_a_worker_that_stops_for_a_refused_login_says_so(on, tmp_path, refusing):
+    """Its password is fixed, so its client is closed in the groups that refuse it."""
+    accept(on.server, tmp_path, "old", [1, 2])
+    ann = await on.connect(auth=quorate.Sasl("ann", "old"))
+    worker = await on.worker(Safe, client=ann)
+    await asyncio.sleep(3)
+    accept(on.server, tmp_path, "new", refusing)
+    on.server.disconnect(ann)
+    with pytest.raises(quorate.AuthFailed, match="'ann'"):
+        await asyncio.wait_for(worker.wait(), 30)
+
+
+@pytest.mark.parametrize(("refusing", "seconds"), [([1], 30), ([2], 30), ([1, 2], 3)])
+@staged_in_two_groups
+async def test_a_worker_waits_for_a_late_password_file(on, tmp_path, refusing, seconds):
+    """The file may come before or after the old session has expired."""
+    accept(on.server, tmp_path, "old", [1, 2])
+    (file := tmp_path / "password").write_text("old")
+    on.hosts = f"quorate://ann@{on.hosts}?auth=sasl&password_file={file}"
+    ann = await on.connect()
+    await on.worker(Safe, client=ann)
+    assert {await ann.actor(key, Safe).add() for key in "abcdefgh"} == {1}
+    accept(on.server, tmp_path, "new", refusing)
+    on.server.disconnect(ann)
+    await asyncio.sleep(seconds)
+    file.write_text("new")
+    await asyncio.sleep(25)
+    assert {await ann.actor(key, Safe).add() for key in "abcdefgh"} == {2}

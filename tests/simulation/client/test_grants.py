@@ -61,3 +61,18 @@ async def test_a_public_status_names_no_path(cluster, client):
     status = without_paths(cluster.leader().core.status() | {"objects_frozen": ["/secret/o"]})
     assert "secret" not in str(status)
     assert len(status["objects_frozen"]) == len(status["group"]["losses"]) == 1
+
+
+@pytest.mark.parametrize("acl", [quorate.OPEN_ACL, quorate.PARENT_ACL])
+@in_virtual_time(groups=2, **WITH_OPERATOR)
+async def test_ensure_is_refused_outside_the_grants(cluster, acl):
+    """Within them, it still accepts a znode that only ACLs hide."""
+    async with two_teams(cluster) as (ops, a, _):
+        for path in ("/typo", "/typo/x", "/b"):
+            with pytest.raises(quorate.NoAuth, match=f"{path}: .*no grant"):
+                await a.ensure(path, acl=acl)
+        for path in ("/a/closed", "/a/closed/x"):
+            await ops.create(path, acl=[quorate.AclEntry.digest("other", "pw")])
+        for path in ("/a", "/a/closed/x", "/a/new/x"):
+            await a.ensure(path, acl=acl)
+            assert await ops.exists(path)

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from quorate import CREATOR_ACL, AuthFailed, Sasl, State
+from quorate import CREATOR_ACL, AuthFailed, EventKind, Sasl, State
 from quorate.node.security.sasl_users import UsersFile
 from support.virtual_time import in_virtual_time, until
 
@@ -184,3 +184,56 @@ async def test_a_refused_certificate_ends_calls_but_not_the_client(cluster, monk
                 await call("/a")
         refusing.clear()
         await client.lock("/a").acquire(timeout_ms=2_000)
+
+
+@pytest.mark.parametrize("mended", ["file", "cluster"])
+@in_virtual_time(**SECURED, groups=2)
+async def test_a_client_with_a_password_file_outlasts_a_refusal(cluster, accept, file, mended):
+    """Its locks pass on meanwhile. Afterwards its job and its watch go on."""
+    nodes, runs = cluster.nodes(1) + cluster.nodes(2), []
+    accept(nodes, "old")
+
+    async def work(run):
+        runs.append(run)
+
+    through_two = url(cluster, file).replace(cluster.hosts(1), cluster.hosts(2))
+    async with (
+        cluster.connect(auth=BOB) as bob,
+        cluster.connect(through_two) as ann,
+        ann.job("/job", work, every_ms=1_000),
+        ann.watch("/w") as watch,
+    ):
+        hold = await ann.lock("/l").acquire()
+        accept(nodes, "new")
+        cluster.disconnect(ann)
+        for call in (ann.get, ann.create, lambda path: ann.lock(path).acquire()):
+            with refused_within(1.5, "'ann'"):
+                await call("/a")
+        assert not hold.is_sure
+        await bob.lock("/l").acquire(timeout_ms=12_000)
+        sessions = set()
+        for _ in range(30):
+            await asyncio.sleep(1)
+            sessions |= set(cluster.tree(1).state.sessions)
+        assert sessions == set(cluster.tree(1).state.sessions)
+        runs.clear()
+        if mended == "file":
+            file.write_text("new")
+        else:
+            accept(nodes, "old")
+        await asyncio.sleep(4)
+        assert runs
+        assert {core.state for core in ann._engine.cores} == {State.CONNECTED}
+        assert (await watch.next(timeout_ms=100)).kind is EventKind.MISSED
+        await bob.create("/w")
+        assert (await watch.next(timeout_ms=100)).kind is EventKind.CREATED
+
+
+@in_virtual_time(**SECURED)
+async def test_a_wrong_password_file_closes_a_new_client(cluster, accept, file):
+    """Only a client that has been connected waits for a better password."""
+    accept(cluster.nodes(), "new")
+    async with cluster.connect(url(cluster, file), wait=False) as client:
+        with refused_within(0.5, "'ann'"):
+            await client.get("/")
+        assert client.state is State.CLOSED

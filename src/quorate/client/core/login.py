@@ -3,7 +3,7 @@
 One node's refusal proves little: the node may lag, or a rollout may be half done. So a refusal
 begins a *round*, in which the session tries each address once, and only a whole round is judged.
 
-Invariant: refused logins end the session's attempts about a session timeout after the first one.
+Invariant: refused logins make the client give its session up about a timeout after the first one.
 Every attempt renews the session, and would otherwise keep a removed user's locks for ever.
 """
 
@@ -48,11 +48,14 @@ class Refusals:
     Attributes:
         passwords: those that the present node has refused.
         pause_ms: the longest wait before the next attempt; None leaves it to the backoff.
+        is_shut_out: the client has given its session up, and waits for a password that works.
+            One attempt is then a whole round, because each costs the cluster a write.
     """
 
     def __init__(self) -> None:
         self.passwords: list[str] = []
         self.pause_ms: int | None = None
+        self.is_shut_out = False
         self._round: list[QuorateError | None] = []
         self._count = 0
         self._first_login_ms: int | None = None
@@ -75,6 +78,9 @@ class Refusals:
         if refusal is None and not self._round:
             self.pause_ms = None
             return None
+        if self.is_shut_out:
+            self.pause_ms = ROUND_PAUSE_MS
+            return refusal
         self._round.append(refusal)
         self.pause_ms = ATTEMPT_PAUSE_MS
         if len(self._round) < addresses:

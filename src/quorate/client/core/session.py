@@ -34,7 +34,7 @@ from quorate.client.core.sasl import prove
 from quorate.client.core.session_state import RouterHooks, SessionState
 from quorate.client.core.traffic import MALFORMED, LoginRequired, Reconnect, Traffic
 from quorate.client.core.watching import WatchInbox, Watching
-from quorate.client.errors import AuthFailed, CertificateRefused, ClientClosed
+from quorate.client.errors import AuthFailed, CertificateRefused, ClientClosed, PasswordRefused
 from quorate.client.values import EventKind, Session, State
 from quorate.errors import QuorateError
 from quorate.protocol.extensions import (
@@ -495,8 +495,8 @@ class SessionCore(SessionState):
     def _judge(self, refusal: QuorateError | None) -> None:
         """Count a failed attempt, and tell the callers if the cluster refuses this client.
 
-        A refused login closes the client. A refused certificate renews no session, so the client
-        goes on trying until somebody mends the files of either side.
+        If a certificate or a password file is refused, the client goes on trying until somebody
+        mends either side. Any other refused login closes it.
         """
         if self._phase is Phase.OVER:
             return
@@ -506,19 +506,29 @@ class SessionCore(SessionState):
             self.now_ms,
             addresses=len(self._hosts.endpoints),
             timeout_ms=self.session.timeout_ms,
-            is_running=self._was_connected or self.sibling is not None,
+            is_running=self._is_running,
             has_holds=bool(self.lease_keeper.holders) or has_znodes,
         )
         if (pause_ms := self._refusals.pause_ms) is not None:
             self._phase_due_ms = min(self._phase_due_ms, self.now_ms + pause_ms)
-        if isinstance(verdict, CertificateRefused):
+        if isinstance(verdict, (CertificateRefused, PasswordRefused)):
             self.refusal, self.last_failure, self._hang_up = verdict, str(verdict), True
             self.traffic.refuse(verdict)
+            if isinstance(verdict, PasswordRefused) and not self._refusals.is_shut_out:
+                # A handshake precedes each login, and would renew the session and its locks.
+                # All further attempts share one new session, which owns nothing.
+                self._forget_session()
+                self._refusals.is_shut_out = True
             for participant in self.participants:
                 self.participants.changed[participant] = None
         elif verdict is not None:
             self.failure = verdict
             self.end()
+
+    @property
+    def _is_running(self) -> bool:
+        """Whether the client has been connected, to this group or to another."""
+        return self._was_connected or self.sibling is not None
 
     def _at_node(self, reason: str) -> str:
         group = f"group {self.group}, " if self.sibling is not None else ""
@@ -568,7 +578,7 @@ class SessionCore(SessionState):
         self.is_lingering = False
         self.participants.end(self.failure or ClientClosed("the client was closed"))
         self.traffic.end(self.failure)
-        self.watching.end()
+        self.watching.end(self.failure)
         self._set_state(State.CLOSED)
 
     def _take_frame(self, frame: bytes) -> None:
@@ -628,18 +638,7 @@ class SessionCore(SessionState):
         self.is_lingering = False
         known = self.session.id
         if known and session_id != known:  # expired; some services silently start a new one
-            self.session = Session(0, self.settings.timeout_ms)
-            if self.is_own:
-                # The cluster may have been restored. Reads cannot go back otherwise, because
-                # quorate's handshakes pass through the log.
-                self.traffic.forget_zxid()
-            self.password = self._initial_password
-            self._set_state(State.LOST)
-            self.participants.end_session()
-            self.lease.end()
-            self.traffic.end_session()
-            if self.sibling is not None:
-                self.sibling.report_loss()
+            self._forget_session()
         if not session_id:
             reason = "the session has expired" if known else "it refused a new session"
             self._drop(reason, retry_same_node=known != 0)
@@ -659,6 +658,22 @@ class SessionCore(SessionState):
         else:
             self._phase = Phase.AUTHENTICATING
             self._present((self._untried_passwords() or [self._login.latest])[0])
+
+    def _forget_session(self) -> None:
+        """End all that depends on the session; the next handshake asks for a new one."""
+        self.session = Session(0, self.settings.timeout_ms)
+        if self.is_own:
+            # The cluster may have been restored. Reads cannot go back otherwise, because
+            # quorate's handshakes pass through the log.
+            self.traffic.forget_zxid()
+        self.password = self._initial_password
+        if not self._refusals.is_shut_out:  # or no caller has used this session
+            self._set_state(State.LOST)
+        self.participants.end_session()
+        self.lease.end()
+        self.traffic.end_session()
+        if self.sibling is not None:
+            self.sibling.report_loss()
 
     def _untried_passwords(self) -> list[str]:
         assert self._login is not None
@@ -696,6 +711,9 @@ class SessionCore(SessionState):
             self._refusals.passwords.append(self._presented)
             if self._untried_passwords():
                 self._drop(reason, retry_same_node=True)
+                return
+            if self.settings.login is not None and self._is_running:
+                self._drop(reason, refusal=PasswordRefused(self._at_node(reason)))
                 return
         self._drop(reason, refusal=AuthFailed(self._at_node(reason)))
 

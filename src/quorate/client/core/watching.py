@@ -66,12 +66,14 @@ class WatchInbox(Inbox[Event]):
         recursive: include descendants.
 
     Attributes:
+        failure: the error that has closed the session, and with it this inbox.
         is_armed: the service has confirmed the watch.
         may_be_revoked: a probe was refused, for the znode's ACL or for lack of a grant.
         unchecked_zxid: events after it may be lost, and no probe has been answered yet.
     """
 
     __slots__ = (
+        "failure",
         "is_armed",
         "may_be_revoked",
         "prefix_size",
@@ -82,6 +84,7 @@ class WatchInbox(Inbox[Event]):
 
     def __init__(self, wire_path: bytes, prefix_size: int, *, recursive: bool) -> None:
         super().__init__()
+        self.failure: QuorateError | None = None
         self.wire_path = wire_path
         self.prefix_size = prefix_size
         self.recursive = recursive
@@ -183,10 +186,10 @@ class Watching:
         inbox.deliver(EventKind.MISSED, inbox.wire_path)
         self.woken.append(inbox)
 
-    def end(self) -> None:
+    def end(self, failure: QuorateError | None = None) -> None:
         """Close all inboxes."""
         for inbox in self:
-            inbox.is_over = True
+            inbox.is_over, inbox.failure = True, failure
             self.woken.append(inbox)
         self._by_path.clear()
         self._recursive.clear()

@@ -31,6 +31,19 @@ async def resolved(
     return inherited(acl, found.entries, parent[1])
 
 
+async def is_present(client: Client, engine: Engine, path: str, due_ms: int | None) -> bool:
+    """Whether a znode exists, even if its ACL denies READ. Raises ``NoAuth`` without a grant."""
+    try:
+        return await client.exists(path, timeout_ms=engine.left(due_ms)) is not None
+    except NoAuth as denial:
+        # Only a znode that exists has an ACL, while a missing grant hides missing children too.
+        try:
+            await client.exists(f"{path.rstrip('/')}/__absent__", timeout_ms=engine.left(due_ms))
+        except NoAuth:
+            raise denial from None
+        return True
+
+
 async def ensure_inheriting(
     client: Client, engine: Engine, paths: list[str], acl: Sequence[AclEntry], due_ms: int | None
 ) -> None:
@@ -40,9 +53,8 @@ async def ensure_inheriting(
     """
     await client.sync(paths[-1], timeout_ms=engine.left(due_ms))
     missing = []
-    with suppress(NoAuth):  # only a znode that exists can deny READ
-        while paths and await client.exists(paths[-1], timeout_ms=engine.left(due_ms)) is None:
-            missing.append(paths.pop())
+    while paths and not await is_present(client, engine, paths[-1], due_ms):
+        missing.append(paths.pop())
     for path in reversed(missing):
         with suppress(NodeExists):
             await client.create(path, acl=acl, timeout_ms=engine.left(due_ms))

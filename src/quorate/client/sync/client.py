@@ -40,7 +40,7 @@ from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes, get_or_none, last_change
 from quorate.client.sync.recipes.hold import Hold
-from quorate.client.sync.recipes.inheriting import ensure_inheriting, resolved
+from quorate.client.sync.recipes.inheriting import ensure_inheriting, is_present, resolved
 from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import Lock
 from quorate.client.sync.recipes.members import Members
@@ -395,11 +395,9 @@ class Client:
             return
         # Without CREATE permission on the parent the error is NoAuth, even if the znode exists.
         if isinstance(last, NoAuth):
-            try:
-                if self.exists(path, timeout_ms=self._left(due_ms)) is not None:
+            with suppress(NoAuth):
+                if is_present(self, self._engine, path, due_ms):
                     return
-            except NoAuth:  # only a znode that exists can deny READ
-                return
         errors = [answer for answer in reversed(answers) if isinstance(answer, QuorateError)]
         causes = (error for error in errors if not isinstance(error, (NodeExists, NoNode)))
         raise next(causes, last)

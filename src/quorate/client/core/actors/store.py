@@ -276,7 +276,7 @@ class Watch:
         """Wait for events, and take them all."""
         while not self._inbox.items:
             if self._inbox.is_over:
-                raise ClientClosed("the client was closed")
+                raise self._inbox.failure or ClientClosed("the client was closed")
             yield partial(setattr, self, "_resume")
         events = list(self._inbox.items)
         self._inbox.items.clear()

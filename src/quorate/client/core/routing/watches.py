@@ -123,6 +123,7 @@ class Watches:
         for inbox in woken:
             if isinstance(inbox, GroupInbox):
                 if inbox.core.is_closing:
+                    inbox.whole.failure = inbox.whole.failure or inbox.failure
                     self.remove(inbox.whole)
                 inbox = inbox.whole
             wholes.append(inbox)

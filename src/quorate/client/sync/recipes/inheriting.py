@@ -32,6 +32,19 @@ def resolved(
     return inherited(acl, found.entries, parent[1])
 
 
+def is_present(client: Client, engine: Engine, path: str, due_ms: int | None) -> bool:
+    """Whether a znode exists, even if its ACL denies READ. Raises ``NoAuth`` without a grant."""
+    try:
+        return client.exists(path, timeout_ms=engine.left(due_ms)) is not None
+    except NoAuth as denial:
+        # Only a znode that exists has an ACL, while a missing grant hides missing children too.
+        try:
+            client.exists(f"{path.rstrip('/')}/__absent__", timeout_ms=engine.left(due_ms))
+        except NoAuth:
+            raise denial from None
+        return True
+
+
 def ensure_inheriting(
     client: Client, engine: Engine, paths: list[str], acl: Sequence[AclEntry], due_ms: int | None
 ) -> None:
@@ -41,9 +54,8 @@ def ensure_inheriting(
     """
     client.sync(paths[-1], timeout_ms=engine.left(due_ms))
     missing = []
-    with suppress(NoAuth):  # only a znode that exists can deny READ
-        while paths and client.exists(paths[-1], timeout_ms=engine.left(due_ms)) is None:
-            missing.append(paths.pop())
+    while paths and not is_present(client, engine, paths[-1], due_ms):
+        missing.append(paths.pop())
     for path in reversed(missing):
         with suppress(NodeExists):
             client.create(path, acl=acl, timeout_ms=engine.left(due_ms))
