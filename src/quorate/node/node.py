@@ -128,6 +128,7 @@ class Node:
     ) -> None:
         self._settings = settings
         self._store, self._files, self._are_files_lost = store, files, False
+        self._is_access_noted = store.has_access_note()
         self._recovered_entries = len(recovered.entries)
         self._security = security
         self._reloader = Reloader(settings, owner.load_again, security)
@@ -491,7 +492,7 @@ class Node:
             gate = gate_of(settings)
             gate.warn_if_open()
             pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster, gate)
-            pages.has_teams = lambda: self._server.service.tree.state.is_gated
+            pages.has_teams = self._has_teams
             pages.metrics_with_paths = lambda: self.metrics(shows_paths=True)
             pages.more["/snapshot"] = self._backups.answer
             add_zookeeper_pages(
@@ -638,7 +639,13 @@ class Node:
         self._server.control(HardStatePersisted(sequence))
         self._driver.wake_if_due()
 
+    def _has_teams(self) -> bool:
+        return self._is_access_noted or self._server.service.tree.state.is_gated
+
     def _look_after_files(self) -> None:
+        if self._has_teams() and not self._is_access_noted:
+            self._is_access_noted = True
+            self._disk.do_chore(self._store.note_access)
         self._disk.seal_if_idle()
         self._files.check(self._disk.do_chore)
         if self._files.is_lost != self._are_files_lost:

@@ -1,7 +1,9 @@
-"""Auxiliary files: the last known membership, and markers that retire a data directory.
+"""Auxiliary files: the last known membership, and markers for later starts.
 
     members.q    the newest configuration in force, encoded; only a hint about which peers to ask
                  when the log is damaged
+    access.q     the access policy is enabled, which a node that starts without a quorum may not
+                 see in its snapshot
     removed.q    this node was removed from its cluster: the directory is never opened again
     old-copy.q   the cluster has seen a later incarnation of this directory: likewise
 
@@ -16,6 +18,7 @@ from quorate.storage.disk import Disk
 from quorate.storage.whole_file import read_whole, replace_whole
 
 MEMBERS_NAME = "members.q"
+ACCESS_NAME = "access.q"
 REMOVED_NAME = "removed.q"
 OLD_COPY_NAME = "old-copy.q"
 _CRC_BYTES = 4

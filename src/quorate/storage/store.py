@@ -51,7 +51,7 @@ from quorate.storage.identity import Identity, load_identity, refuse_foreign, sa
 from quorate.storage.incoming import INCOMING_NAME, LIST_NAME, IncomingSnapshot
 from quorate.storage.last_group import DOUBT_NAME, load_doubt, save_doubt
 from quorate.storage.log_reader import read_entries
-from quorate.storage.notes import retire, save_members
+from quorate.storage.notes import ACCESS_NAME, retire, save_members
 from quorate.storage.record import ENTRY, HARD_STATE, RESET, TRUNCATE, Record, RecordKind, Stamp
 from quorate.storage.recovery import (
     LogImage,
@@ -68,6 +68,7 @@ from quorate.storage.snapshot import TEMPORARY_SUFFIX, SnapshotRange, SnapshotSt
 from quorate.storage.snapshot_file import ADVICE
 from quorate.storage.space import MARGIN_DIVISOR, need_of
 from quorate.storage.wal import Wal
+from quorate.storage.whole_file import replace_whole
 
 _READ_BYTES = 1 << 20
 _ATTEMPTS_MAX = 3
@@ -425,6 +426,15 @@ class Store:
         """
         with suppress(DiskFull):  # it is a hint
             save_members(self._disk, configuration)
+
+    def has_access_note(self) -> bool:
+        """Whether ``note_access`` has been called for this directory."""
+        return ACCESS_NAME in self._disk.names()
+
+    def note_access(self) -> None:
+        """Remember for later starts that the access policy is enabled; may raise ``DiskFailed``."""
+        with suppress(DiskFull):  # the next start tries again
+            replace_whole(self._disk, ACCESS_NAME, "access.tmp", b"enabled")
 
     def retire(self, name: str, reason: str) -> None:
         """Prevent later starts with this directory; see ``notes.retire``.
