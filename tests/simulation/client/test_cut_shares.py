@@ -16,9 +16,9 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.service.controls import BackupStep
 from quorate.tree import cuts
 from quorate.tree.cut_shares import CutShares
-from quorate.tree.group.cut_turns import CutTurns
-from support.mutants import must_fail
-from support.teams import WITH_OPERATOR, login, two_teams
+from quorate.tree.group.cut_turns import CutTurns, TeamQueue
+from support.mutants import catches, must_fail
+from support.teams import WITH_OPERATOR, grant, login, set_policy, two_teams
 from support.virtual_time import in_virtual_time
 from support.wire_sessions import WireSession, simulated_link
 
@@ -173,3 +173,23 @@ async def test_two_teams_take_snapshots_side_by_side(cluster):
     async with two_teams(cluster) as (_, a, b):
         alone = await taken(a, "/a")
         assert min(await asyncio.gather(taken(a, "/a"), taken(b, "/b"))) >= alone / 2
+
+
+def lets_all_teams_cut_at_once(patches):
+    patches.put(TeamQueue, "admits", lambda *_: True)
+
+
+@pytest.mark.long
+@catches(lets_all_teams_cut_at_once)
+@simulated(groups=3, apart_ms=150)
+async def test_teams_in_different_regions_all_get_their_snapshots(cluster):
+    """A cut takes so long to arrive that each group would accept another team's."""
+
+    async def take(number, name):
+        async with cluster.connect(cluster.hosts(1 + number % 3), auth=login(name)) as client:
+            for _ in range(6):
+                await within(12, read(client))
+
+    async with two_teams(cluster):
+        await set_policy(cluster, grants=[grant(f"/{name}", name) for name in "abcdef"])
+        await asyncio.gather(*(take(*each) for each in enumerate("abcdef")))

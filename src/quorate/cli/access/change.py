@@ -102,8 +102,8 @@ class Change:
             raise OutcomeUnknown("others keep changing the policy; run the command again")
         if cluster.failures:
             raise OutcomeUnknown(
-                f"{_reasons(cluster)}. The other groups have the change, and will pass it on. "
-                "Check with `quorate access show` when all groups serve"
+                f"{_reasons(cluster)}. The other groups have the change. Repeat it when all groups "
+                "serve: until then, a change through a group that lacks it would undo it"
             )
         if self.path:
             await cluster.client.ensure(self.path)

@@ -349,18 +349,20 @@ def _publish(_state: State, group: Group, txn: Transaction, reader: Reader) -> t
 
 def _turn(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     state.gate.require_some_grant(txn.session)
-    turns = group.cut_turns.of_team(teams.team_number(state.gate, txn.session))
+    turns = group.cut_turns.of_team(team := teams.team_number(state.gate, txn.session))
     floor, max_age_ms = reader.int64(), reader.int32()
     long_wait_ms = reader.int32() if reader.at < reader.end else 0
-    turn = turns.ask(state.mark, floor, max_age_ms, state.time_ms, long_wait_ms)
+    turn = turns.ask(state.mark, floor, max_age_ms, state.time_ms, long_wait_ms, team)
     return False, TURN.pack(*turn)
 
 
 def _end_turn(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     state.gate.require_some_grant(txn.session)
     counted, wait_ms, rest_ms = reader.int64(), reader.int32(), reader.int32()
-    turns = group.cut_turns.of_team(teams.team_number(state.gate, txn.session))
+    turns = group.cut_turns.of_team(team := teams.team_number(state.gate, txn.session))
     turns.end(state.mark, counted, wait_ms, rest_ms, state.time_ms)
+    if team and counted:
+        turns.queue.leave(team, state.cut_due_ms)
     return False, b""
 
 
