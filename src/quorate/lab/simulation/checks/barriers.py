@@ -10,14 +10,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from types import SimpleNamespace
 
 from quorate.client.core.parties import PartyCore
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.properties import safety
 from quorate.protocol.extensions import OWN_SESSION_PREFIX
+from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.protocol.zookeeper import EventType, decode_event
+from quorate.tree.sessions import Owner, Session
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches, Kind
 
@@ -50,7 +51,8 @@ class Listener:
     """A ``Watcher`` without a connection."""
 
     def __init__(self, listen: Callable[[int, bytes, int], None]) -> None:
-        self.session = SimpleNamespace(identities=(("super", ""),), password=OWN_SESSION_PREFIX)
+        password = OWN_SESSION_PREFIX.ljust(PASSWORD_BYTES)
+        self.session = Session(1, password, 0, Owner(0, 0, 0), (("super", ""),))
         self._listen = listen
 
     def notify(self, frame: bytes) -> None:
