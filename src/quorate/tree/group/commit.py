@@ -168,13 +168,13 @@ def _admit_parts(
             hand_over.admit(state, group, session, part, home)
             return part
         path = part.path
-        if isinstance(part, Create):
-            is_refused = part.flags in _EPHEMERAL_MODES
-        else:  # not even a check: a copy of an object may differ, and a ledger must not
-            is_object = path in state.objects or parent_of(path) in state.objects
-            is_refused = is_object and state.gate.permits(session, path, READ)  # else it is NO_AUTH
-        if is_refused or is_within(path, SYSTEM):
+        is_refused = is_within(path, SYSTEM)
+        if not isinstance(part, Create):  # also a check: an object's copies may differ
+            is_refused |= path in state.objects or parent_of(path) in state.objects
+        elif part.flags in _EPHEMERAL_MODES:
             state.gate.require(session, path, READ)
+            is_refused = True
+        if is_refused and state.gate.permits(session, path, READ):  # else applying it says NO_AUTH
             raise across_shards(session)
     return None
 
