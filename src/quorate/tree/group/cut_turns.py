@@ -29,6 +29,7 @@ _POLL_MS_MIN: Final = 5
 LEAD_MS: Final = 3_000
 """The longest that one team keeps the others waiting, unless they rest after its cut."""
 
+_LEAD_TURNS: Final = 6  # for a first cut that is too slow, and the rest after it
 _TEAM_POLL_MS: Final = 20
 _QUEUED_MS: Final = WAIT_MS_MAX + _TEAM_POLL_MS  # a team asks again within a round trip
 
@@ -42,9 +43,9 @@ class TeamQueue:
     def __init__(self) -> None:
         self._queued: dict[int, int] = {}  # the first in line first, each until it is forgotten
         self._trying = Deadlines()
-        self._leader = self._free_ms = 0
+        self._leader = self._lead_due_ms = self._free_ms = 0
 
-    def admits(self, team: int, now_ms: int) -> bool:
+    def admits(self, team: int, turn_ms: int, now_ms: int) -> bool:
         """Whether this team may have a turn; if not, it keeps its place by asking again."""
         if not self._trying.left_ms(team, now_ms):
             self._queued = {it: due_ms for it, due_ms in self._queued.items() if due_ms > now_ms}
@@ -52,7 +53,9 @@ class TeamQueue:
             if now_ms < self._free_ms or next(iter(self._queued)) != team:
                 return False
             del self._queued[team]
-            self._leader, self._free_ms = team, now_ms + LEAD_MS
+            self._leader, self._lead_due_ms = team, now_ms + LEAD_MS
+        if team == self._leader:
+            self._free_ms = min(now_ms + _LEAD_TURNS * turn_ms, self._lead_due_ms)
         self._trying.put(team, WAITING_MS, now_ms)
         return True
 
@@ -110,10 +113,10 @@ class CutTurns:
         if self._counted and (is_young or NO_FLOOR < floor < self._counted):
             return Turn(mark, self._counted, age_ms, 0, self._wait_ms)
         pause_ms = self._free_ms - now_ms
-        if pause_ms <= 0 and team and not self.queue.admits(team, now_ms):
+        turn_ms = TURN_MS + _TRIPS_IN_TURN * min(max(long_wait_ms, 0), WAIT_MS_MAX)
+        if pause_ms <= 0 and team and not self.queue.admits(team, turn_ms, now_ms):
             pause_ms = _TEAM_POLL_MS
         elif pause_ms <= 0:
-            turn_ms = TURN_MS + _TRIPS_IN_TURN * min(max(long_wait_ms, 0), WAIT_MS_MAX)
             self._free_ms, self._is_taken = now_ms + turn_ms, True
             self._granted = (mark, self.epoch, now_ms)
         elif self._is_taken:  # its cut may count at any moment
