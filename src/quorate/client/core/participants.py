@@ -11,7 +11,7 @@ Invariant: a wake-up is never lost: one that comes during a request ends the nex
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -23,6 +23,7 @@ from quorate.client.core.participant import RETRY_MS, Participant, Steps
 from quorate.client.core.requests import Request, Submit
 from quorate.client.core.session_state import SessionState
 from quorate.client.core.sweeper import Sweeper
+from quorate.client.core.timetable import Timetable
 from quorate.client.core.traffic import Traffic
 from quorate.client.errors import ClientClosed, Moved, NodeExists, NoNode
 from quorate.client.values import EventKind
@@ -52,6 +53,7 @@ class Participants:
         changed: the participants with news for observers since the last ``SessionCore.take``.
         runs: the generator of each participant.
         ready: the participants that can take a step.
+        timers: when sleeping participants need ``tick`` to wake them.
         contended_path: the wire path of the last granted lock if it had a queue; only a hint.
         is_misplaced: tells the router that a participant's request was answered ``Moved``.
         wants_claim: tells the router that a participant's znode has moved here and is unclaimed.
@@ -73,7 +75,7 @@ class Participants:
         self.contended_path = b""
         self.is_misplaced = self.wants_claim = False
         self.runs: dict[Participant, _Run] = {}
-        self._timers: dict[Participant, int] = {}
+        self.timers: Timetable[Participant] = Timetable()
 
     def __len__(self) -> int:
         return len(self.runs)
@@ -146,7 +148,7 @@ class Participants:
             self.one_shots.fire(wire_path, EventKind.MISSED)
         run = target.runs[participant] = self.runs.pop(participant)
         self.ready.pop(participant, None)
-        self._timers.pop(participant, None)
+        self.timers.discard(participant)
         if run.resend_ms is not None:
             run.resend_ms = 0
         participant.move_to(target._core, target)
@@ -170,7 +172,8 @@ class Participants:
 
     def _step(self, participant: Participant, run: _Run) -> None:
         assert not run.unanswered
-        self._timers.pop(participant, None)
+        if self.timers.first_ms is not None:
+            self.timers.discard(participant)
         if run.answers is None:
             run.is_woken = False
         elif run.resend_ms is not None:
@@ -186,7 +189,7 @@ class Participants:
             if not run.is_woken:
                 del self.ready[participant]
             if wanted is not None:
-                self._timers[participant] = wanted
+                self.timers.put(participant, wanted)
             return
         run.answers, run.unanswered, run.asked = [None] * len(wanted), len(wanted), wanted
         if wanted:
@@ -198,7 +201,7 @@ class Participants:
     def _resend(self, participant: Participant, run: _Run, due_ms: int) -> None:
         del self.ready[participant]
         if self._core.now_ms < due_ms:
-            self._timers[participant] = due_ms
+            self.timers.put(participant, due_ms)
             return
         refused = [at for at, answer in enumerate(run.answers) if isinstance(answer, Moved)]
         run.resend_ms, run.unanswered = None, len(refused)
@@ -240,15 +243,10 @@ class Participants:
 
     # ---- time ----------------------------------------------------------------------------------
 
-    def deadlines_ms(self) -> Iterable[int]:
-        """The times at which sleeping participants need ``tick`` to wake them."""
-        return self._timers.values()
-
     def tick(self) -> None:
         """Wake the participants whose time has come."""
-        for participant, due_ms in self._timers.items():
-            if due_ms <= self._core.now_ms:
-                self.wake(participant)
+        for participant in self.timers.take_due(self._core.now_ms):
+            self.wake(participant)
 
     # ---- the session ---------------------------------------------------------------------------
 
@@ -272,5 +270,6 @@ class Participants:
         self.lease_keeper.end_holds("the client was closed")
         for participant in self.runs:
             participant.end(error)
-        for table in (self.runs, self._timers, self.ready):
+        self.timers = Timetable()
+        for table in (self.runs, self.ready):
             table.clear()

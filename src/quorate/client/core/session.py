@@ -418,8 +418,8 @@ class SessionCore(SessionState):
             due_ms = min(due_ms, self._work_due_ms)
         if self.made_paths and self._may_sweep:
             due_ms = min(due_ms, self.made_paths.due_ms)
-        if self.participants:
-            due_ms = min([due_ms, *self.participants.deadlines_ms()])
+        if (wake_ms := self.participants.timers.first_ms) is not None:
+            due_ms = min(due_ms, wake_ms)
         if self.lease_keeper.holders:
             due_ms = min(due_ms, self.lease_keeper.due_ms(is_connected=self._phase is _READY))
         request_ms = self.traffic.first_deadline_ms()

@@ -17,6 +17,7 @@ from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.participant import RETRY_MS
 from quorate.client.core.requests import Request, claim, internal
 from quorate.client.core.session import SessionCore
+from quorate.client.core.timetable import Timetable
 from quorate.errors import QuorateError
 from quorate.protocol.groups import Presence
 
@@ -30,23 +31,34 @@ class HoldLeases(LeaseKeeper):
         super().__init__(core, core.traffic)
         self._participants = core.participants
         self.holders = core.lease_keeper.holders
-        self._retry_ms = self._earliest_ms = 0
-        self._newest: ContenderCore | None = None
+        self._retry_ms = 0
+        self._ends: Timetable[ContenderCore] = Timetable()  # of each holder's own lease
+        for holder in self.holders:
+            self._note_end(holder)
+
+    def track(self, contender: ContenderCore) -> None:
+        """Take note that a contender has changed its stage, its session or its own lease."""
+        super().track(contender)
+        self._note_end(contender)
+
+    def _note_end(self, contender: ContenderCore) -> None:
+        if contender in self.holders:
+            self._ends.put(contender, contender.own_until_ms)
+        else:
+            self._ends.discard(contender)
 
     def _first_end_ms(self) -> int:
-        """Return a cached lower bound on the time at which the first per-lock lease ends."""
-        newest = next(reversed(self.holders))
-        if newest is not self._newest or self._earliest_ms <= self._core.now_ms:
-            self._newest = newest
-            self._earliest_ms = min(holder.own_until_ms for holder in self.holders)
-        return self._earliest_ms
+        assert self._ends.first_ms is not None
+        return self._ends.first_ms
 
     def shorten(self, now_ms: int) -> None:
         """Cap each lock's lease at this session's timeout, which may have become shorter."""
-        core, self._newest = self._core, None
+        core = self._core
         for each in self._participants:
             if not each.is_unclaimed:
                 each.set_own_lease(min(each.own_until_ms, now_ms + core.lease.span_ms))
+        for holder in self.holders:
+            self._note_end(holder)
 
     def due_ms(self, *, is_connected: bool) -> int:
         """When ``check_lease`` or ``renew`` is due, if there are holders."""
@@ -90,12 +102,13 @@ class HoldLeases(LeaseKeeper):
         assert sent_ms is not None
         if isinstance(found, QuorateError):  # treat it as unanswered: another node may accept it
             return
-        self._probe_ms = self._newest = None
+        self._probe_ms = None
         core.lease.prove(sent_ms, core.now_ms)
         for holder, presence in zip(asked, found, strict=True):
             if presence == Presence.GONE:
                 holder.lose("its znode was deleted")
             elif presence == Presence.OWN and holder.core is core:
                 holder.set_own_lease(max(holder.own_until_ms, sent_ms + core.lease.span_ms))
+                self._note_end(holder)
             else:
                 self._retry_ms = core.now_ms + min(RETRY_MS, core.lease.span_ms // 16)
