@@ -56,7 +56,7 @@ from quorate.tree.reserve import (
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.writes import is_withheld
-from quorate.tree.znode import Znode, data_size_of
+from quorate.tree.znode import acl_of, data_size_of
 
 SHORT_CALL_BYTES_MAX: Final = 128
 
@@ -198,7 +198,7 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
         elif isinstance(part, Delete):
             after = 0
         elif isinstance(part, SetAcl):
-            replaced = acl_bytes(znode.acl) if isinstance(znode, Znode) else 0
+            replaced = 0 if znode is None else acl_bytes(acl_of(znode, state.acls))
             after = before + entries_bytes(part.acl, identities) - replaced
             reserve_percent = ACL_RESERVE
         else:

@@ -33,7 +33,6 @@ from quorate.tree.refused import Refused
 from quorate.tree.rights import ALL, is_operator
 from quorate.tree.sessions import STAGED, Session
 from quorate.tree.state import State, Transaction
-from quorate.tree.znode import unpack
 
 _PAGE_SESSIONS: Final = 2_000
 _PAGE_BYTES: Final = 256 << 10
@@ -141,10 +140,9 @@ def _sessions(state: State, reader: Reader) -> bytes:
 
 def _exposure(state: State, session: Session, path: bytes) -> bytes:
     state.gate.require(session, path, WRITE)
-    stored = state.znodes.get(path)
-    if stored is None:
+    znode, policy = state.znodes.shown(path), state.gate.policy
+    if znode is None:
         raise Refused(ErrorCode.NO_NODE)
-    znode, policy = unpack(stored) if isinstance(stored, bytes) else stored, state.gate.policy
     # An object's later states follow from what its creator chose.
     chosen = znode.czxid if path in state.objects else znode.mzxid
     exposure = state.exposures.of(policy, path, chosen, state.zxid)

@@ -18,6 +18,7 @@ from __future__ import annotations
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple, TypeAlias
 
+from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import SUPERVISOR_SCHEME
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import ErrorCode, Permission
@@ -44,6 +45,9 @@ ENTRY_SIZE_MIN: Final = 12
 
 INTERNED_BYTES_MAX: Final = 2 << 20
 """Maximum wire size of all interned ACLs; the objects take about twenty times as much."""
+
+INTERNED_MAX: Final = 4_096
+"""Maximum number of them, so that ACLs which no znode has any more keep little memory."""
 
 ENTRIES_MAX: Final = 1_000
 """Maximum entries in a new ACL after expanding ``auth``; each costs memory and checking time. All
@@ -75,7 +79,9 @@ class Acl:
     def permits(self, permission: int, identities: Identities) -> bool:
         """Whether a session with these identities has any of the bits in ``permission``."""
         if identities is not self._asked:
-            self._asked, self._granted = identities, self._grants(identities)
+            if identities != self._asked:  # the sessions of one program have equal ones
+                self._granted = self._grants(identities)
+            self._asked = identities
         return self._granted & permission != 0
 
     def _grants(self, identities: Identities) -> int:
@@ -181,31 +187,56 @@ def read_acl(reader: Reader) -> tuple[Entry, ...] | None:
 
 
 class InternedAcls:
-    """A cache that shares one object among equal ACLs. It only saves memory and may be cleared.
+    """A cache that shares one object among equal ACLs. Nothing refers to it, so it may be cleared.
 
     Attributes:
         size_bytes: total wire size of the cached ACLs.
+        sent: the ACL of the latest create, as bytes and as entries; the next often has the same.
+        resolved: the latest arguments and result of ``resolve_acl``.
     """
 
-    __slots__ = ("_known", "size_bytes")
+    __slots__ = ("_known", "resolved", "sent", "size_bytes")
 
     def __init__(self) -> None:
-        self._known: dict[tuple[Entry, ...], Acl] = {}
+        self._known: dict[bytes, Acl] = {}
         self.size_bytes = 0
+        self.sent: tuple[bytes, tuple[Entry, ...] | None] = (OPEN_ACL.wire, OPEN_ACL.entries)
+        self.resolved: tuple[tuple[Entry, ...], Identities, Acl] = ((), (), OPEN_ACL)
 
     def find(self, entries: tuple[Entry, ...]) -> Acl:
         """The shared object for these entries."""
-        if entries == OPEN_ACL.entries:
+        return OPEN_ACL if entries == OPEN_ACL.entries else self._shared(Acl(entries))
+
+    def decode(self, wire: bytes) -> Acl:
+        """The shared object for the ACL in a znode's record, where the open one is empty.
+
+        Raises:
+            RemoteProtocolError: the bytes are not an ACL.
+        """
+        if not len(wire):
             return OPEN_ACL
-        acl = self._known.get(entries)
-        if acl is None:
-            acl = Acl(entries)
-            if self.size_bytes + len(acl.wire) > INTERNED_BYTES_MAX:
-                self._known.clear()
+        acl = self._known.get(wire)
+        return self.find(_entries_in(wire)) if acl is None else acl
+
+    def peek(self, wire: bytes) -> Acl:
+        """``decode`` that leaves the cache as it is, for readers that a replay does not repeat."""
+        return (self._known.get(wire) or Acl(_entries_in(wire))) if wire else OPEN_ACL
+
+    def _shared(self, acl: Acl) -> Acl:
+        known, size = self._known, len(acl.wire)
+        if acl.wire not in known:
+            if self.size_bytes + size > INTERNED_BYTES_MAX or len(known) >= INTERNED_MAX:
+                known.clear()
                 self.size_bytes = 0
-            self._known[entries] = acl
-            self.size_bytes += len(acl.wire)
-        return acl
+            self.size_bytes += size
+        return known.setdefault(acl.wire, acl)
+
+
+def _entries_in(wire: bytes) -> tuple[Entry, ...]:
+    entries = read_acl(Reader(wire))
+    if not entries:
+        raise RemoteProtocolError("the ACL of a znode is empty or not UTF-8")
+    return entries
 
 
 def resolve_acl(
@@ -218,6 +249,9 @@ def resolve_acl(
     """
     if not entries:
         raise Refused(ErrorCode.INVALID_ACL)
+    last_entries, last_identities, acl = interned.resolved
+    if entries == last_entries and identities == last_identities:
+        return acl
     # ``auth`` excludes "ip", which is not authenticated, and those that cannot be granted.
     mine = [identity for identity in identities if identity[0] not in _NOT_GRANTED]
     resolved: dict[Entry, None] = {}
@@ -232,4 +266,6 @@ def resolve_acl(
             raise Refused(ErrorCode.INVALID_ACL)
         if len(resolved) > ENTRIES_MAX:
             raise Refused(ErrorCode.INVALID_ACL)
-    return interned.find(tuple(resolved))
+    acl = interned.find(tuple(resolved))
+    interned.resolved = (entries, identities, acl)
+    return acl

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, Identities
-from quorate.tree.znode import RECORD, ObjectZnode, Stored
+from quorate.tree.znode import RECORD, ObjectZnode, Stored, acl_size_of
 
 ZNODE_BYTES: Final = 640
 """An unpacked znode, its numbers, and its entries in the tree, its parent and its session."""
@@ -57,16 +57,14 @@ def data_factor(znode: Stored) -> int:
 
 def footprint_bytes(path: bytes, znode: Stored) -> int:
     """The whole znode."""
-    if isinstance(znode, bytes):  # ``plain_bytes``, without decoding the record
-        return _BESIDE_RECORD_BYTES + len(path) + len(znode)
     grown_bytes = znode.grown_bytes if isinstance(znode, ObjectZnode) else 0
     return counted_bytes(path, znode) + OBJECT_FACTOR * grown_bytes
 
 
 def counted_bytes(path: bytes, znode: Stored) -> int:
     """The footprint without what only this node has measured. Inlined, for walks of subtrees."""
-    if isinstance(znode, bytes):
-        return _BESIDE_RECORD_BYTES + len(path) + len(znode)
+    if isinstance(znode, bytes):  # the record has the path and the ACL once
+        return _BESIDE_RECORD_BYTES + len(path) + len(znode) + (ACL_FACTOR - 1) * acl_size_of(znode)
     size = len(znode.data or b"") * (OBJECT_FACTOR if isinstance(znode, ObjectZnode) else 1)
     if znode.acl is not OPEN_ACL:
         size += ACL_FACTOR * len(znode.acl.wire)

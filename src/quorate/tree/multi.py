@@ -24,7 +24,7 @@ from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
 from quorate.tree.state import State, Transaction
 from quorate.tree.watch_events import DeferredWatches
-from quorate.tree.znode import Stored, Znode, encode_stat, unpack
+from quorate.tree.znode import Stored, Znode, encode_stat
 
 _ERROR: Final = -1
 """The type of an error result."""
@@ -212,10 +212,9 @@ class _UndoSetData(NamedTuple):
 
     @classmethod
     def of(cls, state: State, path: bytes) -> _UndoSetData | None:
-        stored = state.znodes.get(path)
-        if stored is None:
+        znode = state.znodes.shown(path)
+        if znode is None:
             return None
-        znode = unpack(stored) if isinstance(stored, bytes) else stored
         instances: list[object] = [state.objects[path].instance] if path in state.objects else []
         counters = (znode.mzxid, znode.mtime, znode.since_ms, znode.version)
         return cls(path, znode.data, *counters, instances, znode.ephemeral_owner)

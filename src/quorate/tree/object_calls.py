@@ -64,7 +64,7 @@ from quorate.tree.reserve import NO_RESERVE
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
 from quorate.tree.writes import require
-from quorate.tree.znode import ObjectZnode, Stored, Znode
+from quorate.tree.znode import ObjectZnode, Stored, Znode, acl_of
 
 FROZEN_PATIENCE_MS: Final = 3_000
 """For this long the callers of a frozen object are asked to try again; then their calls fail."""
@@ -123,7 +123,7 @@ def _call(
     if isinstance(znode, ObjectZnode) and znode.instance.name == name:
         require(znode.acl, WRITE, txn.session)
     elif znode is not None:
-        return _mismatch(znode, WRITE, txn.session)
+        return _mismatch(state, znode, WRITE, txn.session)
     else:
         parent = _parent_of_new(state, txn, path)
     if state.frozen and path in state.frozen:
@@ -293,7 +293,7 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         if not is_valid_path(path):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
     elif not isinstance(znode, ObjectZnode) or znode.instance.name != name:
-        return _mismatch(znode, READ, session)
+        return _mismatch(state, znode, READ, session)
     else:
         require(znode.acl, READ, session)
     time_ms = max(state.time_ms, host.time_ms)
@@ -350,9 +350,8 @@ def _frozen_answer(state: State, path: bytes, time_ms: int) -> bytes:
     )
 
 
-def _mismatch(znode: Stored, permission: int, session: Session) -> bytes:
-    if isinstance(znode, Znode):
-        require(znode.acl, permission, session)
+def _mismatch(state: State, znode: Stored, permission: int, session: Session) -> bytes:
+    require(acl_of(znode, state.acls), permission, session)
     if isinstance(znode, ObjectZnode):
         return failed(f"the object at this path is a {znode.instance.name.decode()}")
     return failed("the znode at this path is not an object; delete it, or use another path")

@@ -2,6 +2,7 @@
 
 A page is made whole and never gains a slot. A slot is *gone* once its znode is deleted. Until then
 it has a content, which is empty while the znode is kept outside the page (``table.py``).
+A content has no ACL. Slots with equal ACLs refer to one byte string, which goes with the last.
 
 Invariant: the buffer has no gaps, and little spare capacity, so there is nothing to clean.
 """
@@ -33,6 +34,7 @@ class Page:
     """
 
     __slots__ = (
+        "_acls",
         "_buffer",
         "_gone",
         "_names",
@@ -55,6 +57,7 @@ class Page:
         self._offsets = pack(f">{len(names) + 1}i", 0, *accumulate(map(len, contents)))
         self._buffer = bytearray().join(contents)
         self._peak_bytes = len(self._buffer)
+        self._acls: list[bytes] | None = None  # while all are open
 
     def all_names(self) -> list[bytes]:
         """By slot, including those that are gone."""
@@ -79,8 +82,20 @@ class Page:
         begin, end = int32_at(offsets, 4 * slot), int32_at(offsets, 4 * slot + 4)
         return b"" + self._buffer[begin:end]  # a third of the time that ``bytes()`` takes
 
+    def acl(self, slot: int) -> bytes:
+        """Encoded as in a record."""
+        acls = self._acls
+        return b"" if acls is None else acls[slot]
+
+    def give_acl(self, slot: int, acl: bytes) -> None:
+        if self._acls is None:
+            if not acl:
+                return
+            self._acls = [b""] * SLOTS_MAX
+        self._acls[slot] = acl
+
     def records(self, trailer_bytes: int) -> list[bytes]:
-        """The contents of all slots without their last bytes; an empty one stays empty."""
+        """All contents with their ACLs in place of their last bytes; an empty one stays empty."""
         offsets, whole = self._offsets, bytes(self._buffer)
         records: list[bytes] = []
         begin = 0
@@ -88,7 +103,8 @@ class Page:
             end = int32_at(offsets, at)
             records.append(whole[begin : end - trailer_bytes] if end > begin else b"")
             begin = end
-        return records
+        acls = self._acls
+        return records if acls is None else [each + acls[at] for at, each in enumerate(records)]
 
     def put(self, slot: int, content: bytes) -> None:
         """Replace a content; if its size changes, the later ones move."""

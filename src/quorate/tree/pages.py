@@ -1,7 +1,7 @@
 """All pages of a tree: finds a record by path, and keeps the pages full and their hashes summed.
 
-The content of a slot is a packed record followed by its hash, so a write hashes once. A *place* is
-a page's number times ``SLOTS_MAX``, plus a slot.
+The content of a slot is a packed record with its hash in place of its ACL, so a write hashes once.
+A *place* is a page's number times ``SLOTS_MAX``, plus a slot.
 
 Invariants: every slot that is not gone is in the index; ``total()`` sums the stored hashes;
 a stored hash is right, or 0 in a page below ``unhashed``; of two neighbouring pages, one is more
@@ -15,9 +15,10 @@ from struct import Struct
 from typing import Final
 
 from quorate.protocol.integers import int32_at
+from quorate.tree.acl import InternedAcls
 from quorate.tree.page import SLOTS_MAX, Page, PagedChildren
 from quorate.tree.path_index import PathIndex
-from quorate.tree.znode import RECORD, hash_bytes
+from quorate.tree.znode import RECORD, acl_in, acl_size_of, hash_bytes
 
 HASH_BYTES: Final = 8
 _NO_HASH: Final = bytes(HASH_BYTES)
@@ -27,7 +28,13 @@ _PACK_KEPT: Final = Struct(">ii").pack
 
 def content_of(record: bytes, *, is_loading: bool = False) -> bytes:
     """What a slot holds for this record; one from a snapshot is hashed later."""
-    return record + (_NO_HASH if is_loading else hash_bytes(record))
+    size = acl_size_of(record)
+    return (record[:-size] if size else record) + (_NO_HASH if is_loading else hash_bytes(record))
+
+
+def _record_of(page: Page, slot: int, content: bytes) -> bytes:
+    record, acl = content[:-HASH_BYTES], page.acl(slot)
+    return record + acl if len(acl) else record
 
 
 def hash_in(content: bytes) -> int:
@@ -53,7 +60,7 @@ class KeptSlots:
             self._by_page[page] = bytearray(SLOTS_MAX)
         if (kept := self._by_page[page]) is not None and not kept[slot]:
             kept[slot] = 1
-            record = content[:-HASH_BYTES]
+            record = _record_of(page, slot, content)
             kept.extend(_PACK_KEPT(slot, len(record)) + record)
 
     def ignore(self, page: Page) -> None:
@@ -86,6 +93,7 @@ class Pages:
     """
 
     __slots__ = (
+        "_acls",
         "_high",
         "_index",
         "_low",
@@ -97,9 +105,10 @@ class Pages:
         "unhashed",
     )
 
-    def __init__(self, slots: int) -> None:
+    def __init__(self, slots: int, acls: InternedAcls) -> None:
         assert 1 < slots <= SLOTS_MAX
         self.slots = slots
+        self._acls = acls
         self._index = PathIndex(load=2 * slots)
         self._numbered: list[Page | None] = []
         self._taken = bytearray()  # by number; a list of free ones would pin the allocator's arenas
@@ -127,6 +136,14 @@ class Pages:
                 )
         return -1, b""
 
+    def record_at(self, place: int, content: bytes) -> bytes:
+        """The whole record of what ``find`` returned."""
+        return _record_of(self._page_at(place), place % SLOTS_MAX, content)
+
+    def acl_at(self, place: int) -> bytes:
+        """The ACL in that record."""
+        return self._page_at(place).acl(place % SLOTS_MAX)
+
     def place_of(self, path: bytes) -> int:
         """Of a znode that has a slot, whether it is inside the page or not."""
         place = self._index.get(path)
@@ -148,9 +165,27 @@ class Pages:
         if self.kept is not None:
             self.kept.keep(page, slot, old)
         page.put(slot, new)
+        if not len(new):
+            page.give_acl(slot, b"")
         self._count(old, new)
 
-    def append(self, children: PagedChildren, paths: list[bytes], contents: list[bytes]) -> None:
+    def take_in(self, path: bytes, record: bytes) -> None:
+        """Put a znode that was outside its page into its slot."""
+        place = self.place_of(path)
+        self.put(place, b"", content_of(record))
+        self._share_acl(self._page_at(place), place % SLOTS_MAX, record)
+
+    def _share_acl(self, page: Page, slot: int, record: bytes) -> None:
+        if len(record) and acl_size_of(record):
+            page.give_acl(slot, self._acls.decode(acl_in(record)).wire)
+
+    def append(
+        self,
+        children: PagedChildren,
+        paths: list[bytes],
+        records: list[bytes],
+        contents: list[bytes],
+    ) -> None:
         """Give these children a new last page."""
         skip = len(children.prefix)
         rank = children.pages[-1].rank + 1 if children.pages else 0
@@ -158,7 +193,8 @@ class Pages:
         self._enter(page, paths)
         children.pages.append(page)
         children.paged_count += page.count
-        for content in contents:
+        for slot, content in enumerate(contents):
+            self._share_acl(page, slot, records[slot])
             self._count(b"", content)
 
     def end_loading(self) -> None:
@@ -198,7 +234,7 @@ class Pages:
         for slot in page.slots():
             content = page.get(slot)
             if content.endswith(_NO_HASH):
-                hashed = content_of(content[:-HASH_BYTES])
+                hashed = content_of(_record_of(page, slot, content))
                 page.put(slot, hashed)
                 self._count(content, hashed)
 
@@ -218,6 +254,9 @@ class Pages:
         names = first.names() + second.names()
         contents = [page.get(slot) for page in (first, second) for slot in page.slots()]
         merged = Page(first.prefix, first.rank, names, contents)
+        acls = [page.acl(slot) for page in (first, second) for slot in page.slots()]
+        for slot, acl in enumerate(acls):
+            merged.give_acl(slot, acl)
         paths = [first.prefix + name for name in names]
         for path in paths:
             self._index.remove(path)

@@ -39,6 +39,7 @@ from quorate.tree.znode import (
     RECORD,
     Stored,
     Znode,
+    acl_of,
     data_size_of,
     encode_stat,
     shown_data,
@@ -94,8 +95,9 @@ def read(
                 raise _refuse_get_data(frame)
             if path_end < 16 or path_end >= size:
                 raise _refuse_get_data(frame)
-            if not isinstance(znode, bytes) and znode.acl is not OPEN_ACL:
-                require(znode.acl, READ, session)
+            acl = znode.acl if isinstance(znode, Znode) else acl_of(znode, state.acls)
+            if acl is not OPEN_ACL:
+                require(acl, READ, session)
             if frame[path_end] and watcher is not None:
                 watches.add(watches.data, path, watcher)
             body = state.replies.body(path, znode)
@@ -136,11 +138,11 @@ def _refuse_get_data(frame: bytes) -> Refused:
 
 def _encode_packed_data(xid: int, zxid: int, record: bytes, data_at: int) -> bytes:
     """A whole getData reply, sliced from a packed record (see ``znode.py``)."""
-    size = len(record) - data_at
+    size = data_size_of(record)
     return b"".join(
         (
             _DATA_HEAD(_STAT_REPLY_SIZE + 4 + size, xid, zxid, 0, size),
-            record[data_at:],
+            record[data_at : data_at + size],
             record[12:28],
             record[36:64],
             PACKED_STAT_END(0, size, 0),
@@ -205,7 +207,7 @@ class Request:
         if znode is None:
             raise Refused(ErrorCode.NO_NODE)
         if isinstance(znode, bytes):
-            return unpack(znode)
+            znode = unpack(znode, acl_of(znode, self.state.acls))
         require(znode.acl, permission, self.session)
         return znode
 
@@ -236,8 +238,8 @@ def _exists(request: Request, reader: Reader) -> bytes:
         if path in request.session.ephemerals:  # upon which a superuser's cache lets go too
             cache_locks.refuse_common_hold(path)
     znode = request.state.znodes.get(path)
-    if isinstance(znode, Znode) and znode.acl is not OPEN_ACL and request.state.exists_needs_read:
-        require(znode.acl, READ, request.session)
+    if znode is not None and request.state.exists_needs_read:
+        require(acl_of(znode, request.state.acls), READ, request.session)
     if watch and request.watcher is not None:
         request.watches.add(request.watches.data, path, request.watcher)
     if znode is None:

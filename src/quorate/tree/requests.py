@@ -24,7 +24,7 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_GROUPS
 from quorate.tree import access_requests, cuts, merging, object_calls, objects, parked_calls
-from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
+from quorate.tree.acl import OPEN_ACL, Acl, Entry, InternedAcls, read_acl
 from quorate.tree.group import commit
 from quorate.tree.multi import MULTI_PARTS, ZOOKEEPER_PARTS, apply_multi, read_create, read_multi
 from quorate.tree.once import Handler, once_handler
@@ -74,16 +74,22 @@ def apply_set_data(
 
 
 def _parse_create(
-    frames: bytes, at: int, stop: int
+    acls: InternedAcls, frames: bytes, at: int, stop: int
 ) -> tuple[bytes, bytes | None, Acl | tuple[Entry, ...] | None, int]:
-    """``path, data, acl, flags``; the open ACL is recognized by its bytes."""
+    """``path, data, acl, flags``; the open ACL and the latest other are known by their bytes."""
     path, data, acl_at = _parse_path_and_data(frames, at, stop)
     flags_at = acl_at + _OPEN_SIZE
     if flags_at + 4 <= stop and frames[acl_at:flags_at] == _OPEN_WIRE:
         return path, data, OPEN_ACL, int32_at(frames, flags_at)
+    wire, entries = acls.sent
+    flags_at = acl_at + len(wire)
+    if flags_at + 4 <= stop and frames[acl_at:flags_at] == wire:
+        return path, data, entries, int32_at(frames, flags_at)
     reader = Reader(frames, acl_at, stop)
     try:
-        return path, data, read_acl(reader), reader.int32()
+        entries = read_acl(reader)
+        acls.sent = (frames[acl_at : reader.at], entries)
+        return path, data, entries, reader.int32()
     except RemoteProtocolError:
         raise _malformed() from None
 
@@ -92,7 +98,7 @@ def apply_create(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
     """``path, data, acl, flags -> path``."""
-    path, data, acl, flags = _parse_create(frames, at, stop)
+    path, data, acl, flags = _parse_create(state.acls, frames, at, stop)
     path = create(state, txn, path, data, acl, flags)
     if not with_reply:
         return NO_REPLY
@@ -104,7 +110,7 @@ def apply_create2(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
     """``path, data, acl, flags -> path, Stat``: create2 and createContainer."""
-    path, data, acl, flags = _parse_create(frames, at, stop)
+    path, data, acl, flags = _parse_create(state.acls, frames, at, stop)
     path = create(state, txn, path, data, acl, flags)
     return _path_and_stat(state, txn, path, xid) if with_reply else NO_REPLY
 

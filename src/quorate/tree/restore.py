@@ -20,10 +20,10 @@ from quorate.fast_zlib import crc32
 from quorate.objects.active import load_instance
 from quorate.protocol.access import read_policy
 from quorate.protocol.jute import Reader
-from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
+from quorate.tree.acl import OPEN_ACL
 from quorate.tree.cuts import read_cuts, wait_after_loading
 from quorate.tree.digest import decode_session, hash_session
-from quorate.tree.footprint import ZNODE_BYTES, footprint_bytes
+from quorate.tree.footprint import ACL_FACTOR, ZNODE_BYTES, footprint_bytes
 from quorate.tree.group import quota_holds
 from quorate.tree.group.group import read_group
 from quorate.tree.object_tables import read_level_1, read_level_2
@@ -54,6 +54,7 @@ from quorate.tree.state import UNDELETABLE, State
 from quorate.tree.table import recent_children
 from quorate.tree.znode import (
     OBJECT_OWNER,
+    PACKED_ACL_BYTES_MAX,
     RECORD,
     SINCE,
     WITH_SINCE,
@@ -260,14 +261,19 @@ def _read_znodes(state: State, payload: bytes) -> int:
         if czxid > zxid_max or mzxid > zxid_max or pzxid > zxid_max:
             raise Damaged(f"the znode {path!r} has a zxid above the snapshot's {zxid_max}")
         znode: Stored
-        if acl_size or owner or data_size < 0:
+        if (
+            owner
+            or data_size < 0
+            or (acl_size and not _is_packed_acl(state, payload, end, acl_size))
+        ):
             _, znode, end = read_znode(state, payload, at)
             _link(state, path, znode)
             assert isinstance(znode.folded, int)
             total += znode.folded
             footprint += footprint_bytes(path, znode)
         else:
-            footprint += ZNODE_BYTES + 2 * path_size + data_size  # ``plain_bytes``
+            footprint += ZNODE_BYTES + 2 * path_size + data_size + ACL_FACTOR * acl_size
+            end += acl_size
             znode = payload[at:end]
         if path_size < 1 or end > size:
             raise Damaged("a znode is larger than its block")
@@ -292,6 +298,15 @@ def _read_znodes(state: State, payload: bytes) -> int:
             pass
     state.size_bytes += footprint
     return total
+
+
+def _is_packed_acl(state: State, payload: bytes, at: int, size: int) -> bool:
+    """Whether these bytes are a short ACL, just as ``encode_record`` writes it."""
+    if not 0 < size <= min(PACKED_ACL_BYTES_MAX, len(payload) - at):
+        return False
+    wire = payload[at : at + size]
+    acl = state.acls.decode(wire)
+    return acl is not OPEN_ACL and acl.wire == wire
 
 
 def _check_names(paths: list[bytes]) -> None:
@@ -319,7 +334,7 @@ def read_znode(state: State, payload: bytes, at: int) -> tuple[bytes, Znode, int
     if data_size < -1 or acl_size < 0 or end > len(payload):
         raise Damaged("a znode is larger than its block")
     data = payload[data_at:acl_at] if data_size >= 0 else None
-    acl = _read_acl(path, Reader(payload, acl_at, acl_end), state.acls) if acl_size else OPEN_ACL
+    acl = state.acls.decode(payload[acl_at:acl_end])
     owner = counters.pop()
     znode = Znode(data, acl, czxid, ctime, owner)
     if owner == OBJECT_OWNER:
@@ -335,19 +350,12 @@ def read_znode(state: State, payload: bytes, at: int) -> tuple[bytes, Znode, int
 
 
 def _link(state: State, path: bytes, znode: Znode) -> None:
-    """Enter a znode with an ACL, an owner or null as its data into the indexes."""
+    """Enter a znode that is not plain into the indexes."""
     if isinstance(znode, ObjectZnode):
         state.objects[path] = znode
     elif znode.ephemeral_owner:
         _link_owner(state, path, znode.ephemeral_owner)
     znode.folded = digest_share(path, znode, state.objects)
-
-
-def _read_acl(path: bytes, reader: Reader, interned: InternedAcls) -> Acl:
-    entries = read_acl(reader)
-    if not entries:
-        raise Damaged(f"the ACL of {path!r} is empty or not UTF-8")
-    return interned.find(entries)
 
 
 def _parent(state: State, path: bytes, slash: int) -> Znode:

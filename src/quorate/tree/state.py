@@ -61,6 +61,7 @@ from quorate.tree.znode import (
     ObjectZnode,
     Stored,
     Znode,
+    acl_in,
     data_size_of,
     has_ttl,
     next_version,
@@ -165,7 +166,7 @@ class State:
         self.is_observed = False
         self.mark = self.cut_due_ms = self.long_wait_ms = 0
         self.cut_shares = CutShares()
-        self.views = Views(self.host)
+        self.views = Views(self.host, self.acls)
         self.zxid = self.size_bytes = self.guessed_bytes = 0
         self.guesses: dict[bytes, int] = {}
         self.sessions: dict[int, Session] = {}
@@ -177,7 +178,7 @@ class State:
         self.throttle = Throttle()
         self.host.forget_objects()
         self.replaced: dict[bytes, None] = {}
-        self.znodes: Table = Table(self._packing, self.objects)
+        self.znodes: Table = Table(self._packing, self.objects, self.acls)
         self.digest_notes: Digest = self.znodes.digest
         self.replies = ReplyCache()
         self.recent_changes = RecentChanges()
@@ -542,7 +543,7 @@ def check_state(state: State) -> None:
     ephemerals = 0
     for path, znode in state.znodes.items():
         if isinstance(znode, bytes):
-            znode = unpack(znode)
+            znode = unpack(znode, state.acls.peek(acl_in(znode)))
         if znode.children is not None:
             own = list(znode.children)
             expect(len(own) == len(znode.children), 1, path)

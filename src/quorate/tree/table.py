@@ -22,9 +22,10 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
+from quorate.tree.acl import InternedAcls
 from quorate.tree.digest import Digest
 from quorate.tree.page import SLOTS_MAX, PagedChildren
-from quorate.tree.pages import HASH_BYTES, Pages, content_of, hash_in
+from quorate.tree.pages import Pages, content_of, hash_in
 from quorate.tree.paths import parent_of
 from quorate.tree.snapshot import Capture
 from quorate.tree.znode import (
@@ -32,6 +33,9 @@ from quorate.tree.znode import (
     ObjectZnode,
     Stored,
     Znode,
+    acl_in,
+    acl_of,
+    acl_size_of,
     encode_record,
     is_plain,
     mzxid_of,
@@ -72,6 +76,7 @@ class Table:
     """
 
     __slots__ = (
+        "_acls",
         "_hot_zxids",
         "_paged_from",
         "_unpacked",
@@ -81,13 +86,16 @@ class Table:
         "pages",
     )
 
-    def __init__(self, packing: Packing, objects: dict[bytes, ObjectZnode]) -> None:
+    def __init__(
+        self, packing: Packing, objects: dict[bytes, ObjectZnode], acls: InternedAcls
+    ) -> None:
+        self._acls = acls
         self._paged_from = packing.paged_from
         self._unpacked_max = packing.unpacked_max
         self._hot_zxids = packing.hot_zxids
         self._unpacked: dict[bytes, None] = {}  # what may be packed again, oldest first
         self.loose: dict[bytes, Stored] = {}
-        self.pages = Pages(packing.page_slots)
+        self.pages = Pages(packing.page_slots, acls)
         self.digest = Digest(objects, self.pages)
 
     # ---- reading -------------------------------------------------------------------------------
@@ -95,13 +103,14 @@ class Table:
     def get(self, path: bytes) -> Stored | None:
         znode = self.loose.get(path)
         if znode is None and self.pages.count:
-            return self.pages.find(path)[1][:-HASH_BYTES] or None
+            place, content = self.pages.find(path)
+            return self.pages.record_at(place, content) if place >= 0 else None
         return znode
 
     def shown(self, path: bytes) -> Znode | None:
         """The znode at ``path`` as an object, for reading only: changes to it may be lost."""
         znode = self.get(path)
-        return unpack(znode) if isinstance(znode, bytes) else znode
+        return unpack(znode, self._acls.peek(acl_in(znode))) if isinstance(znode, bytes) else znode
 
     def __getitem__(self, path: bytes) -> Stored:
         znode = self.get(path)
@@ -173,7 +182,7 @@ class Table:
     def rewritable(self, path: bytes, data_bytes: int, zxid: int) -> tuple[int, bytes]:
         """The place and record of a znode that should stay packed in a write; else no record.
 
-        One from a page is followed by its hash, so only its fixed fields and path may be used.
+        One from a page is a content (``pages.py``), so only its fixed fields and path may be used.
         """
         if (
             len(self._unpacked) < self._unpacked_max
@@ -183,7 +192,7 @@ class Table:
         znode = self.loose.get(path)
         if znode is None:
             place, record = self.pages.find(path)
-        elif isinstance(znode, bytes) and len(znode) <= PAGED_BYTES_MAX:
+        elif isinstance(znode, bytes) and _fits_a_page(znode):
             place, record = -1, znode
         else:
             return -1, b""
@@ -211,16 +220,16 @@ class Table:
         if isinstance(stored, Znode):
             return stored
         if stored is not None:
-            znode = unpack(stored)
+            znode = unpack(stored, acl_of(stored, self._acls))
             if path in self.digest.znodes:  # which says what the digest holds
                 znode.folded = 0
         else:
             place, content = self.pages.find(path)
             if place < 0:
                 return None
+            record = self.pages.record_at(place, content)
             self.pages.put(place, content, b"")
-            record = content[:-HASH_BYTES]
-            znode = unpack(record)
+            znode = unpack(record, acl_of(record, self._acls))
             znode.folded = self.digest.adopt(record, hash_in(content))
         self.loose[path] = znode
         self._unpacked[path] = None
@@ -257,7 +266,7 @@ class Table:
             capture.keep_znode(path, record)
         del self.loose[path]
         self.digest.release(path, znode.folded)
-        self.pages.put(self.pages.place_of(path), b"", content_of(record))
+        self.pages.take_in(path, record)
 
     def make_page(self, parent: Znode, capture: Capture | None, *, is_loading: bool) -> bool:
         """Give the oldest recent children of ``parent`` a page, if it is time for one.
@@ -276,22 +285,25 @@ class Table:
         if not isinstance(children, PagedChildren):
             prefix = paths[0][: paths[0].rfind(b"/") + 1]
             children = parent.children = PagedChildren(prefix, recent)
+        records: list[bytes] = []
         contents: list[bytes] = []
         for path in paths:
             del recent[path]
             znode = loose[path]
-            if isinstance(znode, bytes) and len(znode) <= PAGED_BYTES_MAX:
+            if isinstance(znode, bytes) and _fits_a_page(znode):
                 if capture is not None:
                     capture.keep_znode(path, znode)
                 del loose[path]
                 content = content_of(znode, is_loading=is_loading)
                 digest.release(path, hash_in(content))
+                records.append(znode)
                 contents.append(content)
             else:
+                records.append(b"")
                 contents.append(b"")
         if not recent:
             recent.clear()  # frees its table
-        self.pages.append(children, paths, contents)
+        self.pages.append(children, paths, records, contents)
         return True
 
     def end_loading(self, total: int) -> None:
@@ -300,6 +312,10 @@ class Table:
         self.pages.end_loading()
         held = [each if isinstance(each, bytes) else each.folded for each in self.loose.values()]
         self.digest.begin_with(total, [each for each in held if isinstance(each, bytes)])
+
+
+def _fits_a_page(record: bytes) -> bool:
+    return len(record) - acl_size_of(record) <= PAGED_BYTES_MAX
 
 
 def recent_children(parent: Znode) -> dict[bytes, None]:

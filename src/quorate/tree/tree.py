@@ -48,7 +48,7 @@ from quorate.tree import (
     reads,
     view_reads,
 )
-from quorate.tree.acl import OPEN_ACL, Acl, Identities
+from quorate.tree.acl import Acl, Identities
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
 from quorate.tree.effects import Effects
@@ -76,7 +76,7 @@ from quorate.tree.state import State, Transaction
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.watch_events import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
-from quorate.tree.znode import RECIPE_OWNER, Znode, has_ttl, hash_record, unpack
+from quorate.tree.znode import RECIPE_OWNER, Znode, acl_of, has_ttl, hash_record
 
 _SET_DATA: Final = int(OpCode.SET_DATA)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
@@ -99,8 +99,10 @@ class _Znodes(Mapping[bytes, Znode]):
         self._stored = stored
 
     def __getitem__(self, path: bytes) -> Znode:
-        znode = self._stored[path]
-        return unpack(znode) if isinstance(znode, bytes) else znode
+        znode = self._stored.shown(path)
+        if znode is None:
+            raise KeyError(path)
+        return znode
 
     def __iter__(self) -> Iterator[bytes]:
         return iter(self._stored)
@@ -186,7 +188,7 @@ class Tree:
     def acl_of(self, path: bytes) -> Acl | None:
         """The ACL at ``path``, for filtering events by READ; ``None`` when nothing is there."""
         znode = self._state.znodes.get(path)
-        return OPEN_ACL if isinstance(znode, bytes) else znode.acl if znode is not None else None
+        return None if znode is None else acl_of(znode, self._state.acls)
 
     def needs_data_event(self, path: bytes, relative_zxid: int) -> int:
         """The event a data watch set again by ``setWatches`` has missed; 0: none, arm it."""

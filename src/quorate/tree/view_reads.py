@@ -31,7 +31,16 @@ from quorate.tree.state import State
 from quorate.tree.views import View, copy_of
 from quorate.tree.watch_events import Watches
 from quorate.tree.writes import require
-from quorate.tree.znode import ObjectZnode, Stored, Znode, encode_stat, shown_data, unpack
+from quorate.tree.znode import (
+    ObjectZnode,
+    Stored,
+    Znode,
+    acl_of,
+    czxid_of,
+    encode_stat,
+    shown_data,
+    unpack,
+)
 
 _OPCODE: Final = INT.pack(OpCode.IN_VIEW)
 _NUMBER_AT: Final = 12
@@ -131,11 +140,16 @@ class _Request(reads.Request):
         stored, now = self.stored(path), self.state.znodes.get(path)
         if stored is None:
             raise Refused(ErrorCode.NO_NODE)
-        znode = unpack(stored) if isinstance(stored, bytes) else copy_of(stored, None)
+        acls = self.state.acls
+        znode = (
+            unpack(stored, acl_of(stored, acls))
+            if isinstance(stored, bytes)
+            else copy_of(stored, None)
+        )
         if permission:
             require(znode.acl, permission, self.session)
-            if isinstance(now, Znode) and now.czxid == znode.czxid:
-                require(now.acl, permission, self.session)
+            if now is not None and czxid_of(now) == znode.czxid:
+                require(acl_of(now, acls), permission, self.session)
             elif self.state.group is not None and not self.state.group.owns(path):
                 require(self._last_acl(path, znode), permission, self.session)
         if isinstance(znode, ObjectZnode) and getattr(znode.instance, "is_lost", False):

@@ -14,11 +14,11 @@ from typing import Final
 from quorate.objects.host import Host
 from quorate.protocol.cuts import VIEW_IDLE_MS, VIEWS_BYTES_MAX, VIEWS_MAX
 from quorate.protocol.shards import ShardMap
-from quorate.tree.acl import OPEN_ACL, Acl
+from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls
 from quorate.tree.changes import ChangeListener
 from quorate.tree.footprint import acl_bytes
 from quorate.tree.paths import parent_of
-from quorate.tree.znode import ObjectZnode, Stored, Znode
+from quorate.tree.znode import ObjectZnode, Stored, Znode, acl_of, aversion_of, czxid_of
 
 ABSENT: Final = b""
 """Kept in place of a znode that did not exist."""
@@ -101,11 +101,12 @@ class Views(ChangeListener):
         opened, evicted: how many views; the second counts those dropped for a limit.
     """
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, acls: InternedAcls) -> None:
         self.open: list[View] = []
         self.size_bytes = self.loaded_mark = self.opened = self.evicted = 0
         self.bytes_max = VIEWS_BYTES_MAX
         self._host = host
+        self._acls = acls
         self._sweep_due_ms = 0
         self._keeper: View | None = None  # the newest view that the current write is not in
         self._later: list[View] = []  # those that it is in
@@ -153,8 +154,8 @@ class Views(ChangeListener):
         view = self._keeper
         if view is None:
             return
-        if isinstance(znode, Znode) and znode.aversion and view.shards is not None:
-            self.size_bytes += view.note_acl(path, znode.czxid, znode.acl)  # a move may take it
+        if view.shards is not None and znode != ABSENT and aversion_of(znode):  # a move may take it
+            self.size_bytes += view.note_acl(path, czxid_of(znode), acl_of(znode, self._acls))
         if path not in view.kept:
             old = znode
             if isinstance(znode, Znode):

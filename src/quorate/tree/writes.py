@@ -30,7 +30,6 @@ from quorate.tree import cache_locks
 from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.footprint import acl_bytes
 from quorate.tree.group.group import across_shards, is_supervisor
-from quorate.tree.pages import HASH_BYTES
 from quorate.tree.paths import MACHINES, ROOT, is_valid_name, is_valid_path, parent_of
 from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Blocked, Refused
@@ -40,11 +39,15 @@ from quorate.tree.sessions import ADOPTED, EPHEMERALS_MAX, Session
 from quorate.tree.state import UNDELETABLE, State, Transaction, count_child_change
 from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
+    PACKED_ACL_BYTES_MAX,
     RECIPE_OWNER,
     VERSION_MAX,
     VERSION_MIN,
     Stored,
     Znode,
+    acl_in,
+    acl_of,
+    acl_size_of,
     data_size_of,
     has_ttl,
     next_version,
@@ -129,19 +132,24 @@ def _set_packed(state: State, txn: Transaction, path: bytes, data: bytes, versio
     place, old = state.znodes.rewritable(path, len(data), txn.zxid)
     if not old or (state.quotas is not None and path.startswith(BELOW_QUOTA)):
         return b""
+    wire, acl = b"", OPEN_ACL
+    if acl_size_of(old):
+        wire = acl_in(old) if place < 0 else state.znodes.pages.acl_at(place)
+        acl = state.acls.decode(wire)
+        require(acl, WRITE, txn.session)
     if version != -1 and version != version_of(old):
         raise Refused(ErrorCode.BAD_VERSION)
     growth = len(data) - data_size_of(old)
     if growth and (state.quotas is not None or state.policy_quotas is not None):
         state.count_data(path, old, data, is_checked=True)
-    new = with_data(old, data, txn.zxid, txn.time_ms)
-    if state.is_observed:
-        state.announce(path, old if place < 0 else old[:-HASH_BYTES])
+    new = with_data(old, data, wire, txn.zxid, txn.time_ms)
+    if state.listeners:
+        state.announce(path, old if place < 0 else state.znodes.pages.record_at(place, old))
     state.znodes.rewrite(path, place, old, new, state.capture)
     state.size_bytes += growth
     watches = txn.watches
     if path in watches.data or watches.recursive:
-        watches.fire(watches.data, DATA_CHANGED, path, txn.zxid, OPEN_ACL)
+        watches.fire(watches.data, DATA_CHANGED, path, txn.zxid, acl)
     return new
 
 
@@ -237,13 +245,13 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
         _admit_quota(state, state.quotas, session, path, data)
     zxid = txn.zxid
     state.touch(parent_path, parent)
-    if owner or data is None or acl is not OPEN_ACL:
+    if owner or data is None or len(acl.wire) > PACKED_ACL_BYTES_MAX:
         znode = Znode(data, acl, zxid, txn.time_ms, owner)
         if has_ttl(owner):
             znode.since_ms = state.time_ms
         state.add_znode(path, znode, parent, True)
     else:
-        state.add_znode(path, pack_new(path, data, zxid, txn.time_ms), parent, True)
+        state.add_znode(path, pack_new(path, data, acl, zxid, txn.time_ms), parent, True)
     count_child_change(parent, zxid)
     parent.sequence += 1
     fire_created(txn.watches, path, parent_path, zxid, acl, parent.acl)
@@ -341,8 +349,7 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
     parent = state.znodes.get(parent_path)
     if parent is None:
         raise Refused(ErrorCode.NO_NODE)
-    if isinstance(parent, Znode) and parent.acl is not OPEN_ACL:
-        require(parent.acl, DELETE, txn.session)
+    require(acl_of(parent, state.acls), DELETE, txn.session)
     znode = state.znodes.get(path)
     if znode is None:
         raise Refused(ErrorCode.NO_NODE)
@@ -369,7 +376,7 @@ def remove(state: State, watches: EventSink, zxid: int, path: bytes, znode: Stor
     state.touch(parent_path, parent)
     state.remove_znode(path, znode, parent)
     count_child_change(parent, zxid)
-    acl = OPEN_ACL if isinstance(znode, bytes) else znode.acl
+    acl = acl_of(znode, state.acls)
     fire_deleted(watches, path, parent_path, zxid, acl, parent.acl)
 
 
@@ -423,8 +430,7 @@ def check(state: State, txn: Transaction, path: bytes, version: int) -> None:
     znode = state.znodes.get(path)
     if znode is None:
         raise missing(path)
-    if isinstance(znode, Znode):
-        require(znode.acl, READ, txn.session)
+    require(acl_of(znode, state.acls), READ, txn.session)
     if version not in (-1, version_of(znode)):
         raise Refused(ErrorCode.BAD_VERSION)
 

@@ -1,9 +1,9 @@
 """A znode: data, counters, and the paths of its children.
 
-There may be millions, most written once and rarely read. So a *plain* znode (no children, open ACL,
-no owner, non-null data) is kept *packed*: as the byte record that snapshots and digests use. That
-takes less memory than an object, needs no decoding or encoding for snapshots, and is invisible to
-the garbage collector. ``table.py`` decides when it is a ``Znode`` instead.
+There may be millions, most written once and rarely read. So a *plain* znode (no children, no
+owner, non-null data, no long ACL) is kept *packed*: as the byte record that snapshots and digests
+use. That takes less memory than an object, needs no decoding or encoding for snapshots, and is
+invisible to the garbage collector. ``table.py`` decides when it is a ``Znode`` instead.
 
 A ``Znode`` has slots, and no path or reference to parent or siblings (no cycles). Children, if any,
 are full paths, because those bytes already exist as keys of the tree; many are kept in pages
@@ -25,7 +25,7 @@ from typing import Any, Final, TypeAlias
 
 from quorate.protocol.integers import int32_at
 from quorate.protocol.zookeeper import CONTAINER_OWNER, STAT
-from quorate.tree.acl import OPEN_ACL, READ, Acl
+from quorate.tree.acl import OPEN_ACL, READ, Acl, InternedAcls
 from quorate.tree.page import PagedChildren
 
 VERSION_MAX: Final = 2**31 - 1
@@ -41,12 +41,15 @@ OBJECT_OWNER: Final = CONTAINER_OWNER + 1
 RECIPE_OWNER: Final = CONTAINER_OWNER + 2
 """Marks the path of a recipe until a client writes to it (``State.keep``)."""
 
+PACKED_ACL_BYTES_MAX: Final = 512
+"""Each record outside a page has a copy of its ACL; a longer one is shared as an object."""
+
 WITH_SINCE: Final = 1 << 30
 SINCE: Final = Struct(">q")
 
-_NEW: Final = Struct(">ii4xqqqqq28x").pack
+_NEW: Final = Struct(">iiiqqqqq28x").pack
 _PACK_RECORD: Final = RECORD.pack
-_PLAIN_FIELDS_AT: Final = Struct(">i8xqqqqqiiiq").unpack_from
+_PLAIN_FIELDS_AT: Final = Struct(">12xqqqqqiiiq").unpack_from
 _NEW_HASH: Final = blake2b(digest_size=8).copy  # a copy is cheaper than the constructor
 _FROM_BYTES: Final = int.from_bytes
 _RECORD_SIZE: Final = RECORD.size
@@ -137,33 +140,49 @@ def has_ttl(owner: int) -> bool:
     return RECIPE_OWNER < owner < 0
 
 
-def pack_new(path: bytes, data: bytes, zxid: int, time_ms: int) -> bytes:
+def pack_new(path: bytes, data: bytes, acl: Acl, zxid: int, time_ms: int) -> bytes:
     """The packed record of a new plain znode."""
-    return _NEW(len(path), len(data), zxid, zxid, zxid, time_ms, time_ms) + path + data
+    wire = b"" if acl is OPEN_ACL else acl.wire
+    head: bytes = _NEW(len(path), len(data), len(wire), zxid, zxid, zxid, time_ms, time_ms)
+    return b"%b%b%b%b" % (head, path, data, wire)
 
 
-def with_data(record: bytes, data: bytes, zxid: int, time_ms: int) -> bytes:
-    """A packed record after a ``setData``."""
+def with_data(record: bytes, data: bytes, acl: bytes, zxid: int, time_ms: int) -> bytes:
+    """A packed record after a ``setData``; ``acl`` is the one that it had."""
     path_size, version = int32_at(record, 0), next_version(int32_at(record, 52))
     head = _REWRITTEN(path_size, len(data), record[8:20], zxid, record[28:44], time_ms, version)
-    return b"".join((head, record[56 : _RECORD_SIZE + path_size], data))
+    return b"%b%b%b%b" % (head, record[56 : _RECORD_SIZE + path_size], data, acl)
 
 
 def is_plain(znode: Znode) -> bool:
     """Whether it can be packed."""
     return (
         znode.children is None
-        and znode.acl is OPEN_ACL
+        and len(znode.acl.wire) <= PACKED_ACL_BYTES_MAX
         and not znode.ephemeral_owner
         and znode.data is not None
     )
 
 
-def unpack(record: bytes) -> Znode:
-    """Decode a packed znode."""
-    fields: tuple[int, int, int, int, int, int, int, int, int, int] = _PLAIN_FIELDS_AT(record)
-    path_size, czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, sequence = fields
-    znode = Znode(record[_RECORD_SIZE + path_size :], OPEN_ACL, czxid, ctime, 0)
+def acl_size_of(record: bytes) -> int:
+    return int32_at(record, 8)
+
+
+def acl_in(record: bytes) -> bytes:
+    """The encoded ACL of a packed znode; empty if it is open."""
+    size = int32_at(record, 8)
+    return record[-size:] if size else b""
+
+
+def acl_of(znode: Stored, acls: InternedAcls) -> Acl:
+    return znode.acl if isinstance(znode, Znode) else acls.decode(acl_in(znode))
+
+
+def unpack(record: bytes, acl: Acl) -> Znode:
+    """Decode a packed znode that has this ACL."""
+    fields: tuple[int, int, int, int, int, int, int, int, int] = _PLAIN_FIELDS_AT(record)
+    czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, sequence = fields
+    znode = Znode(data_of(record), acl, czxid, ctime, 0)
     znode.mzxid, znode.pzxid, znode.mtime = mzxid, pzxid, mtime
     znode.version, znode.cversion, znode.aversion = version, cversion, aversion
     znode.sequence = sequence
@@ -188,6 +207,10 @@ def version_of(znode: Stored) -> int:
     return int32_at(znode, 52)
 
 
+def aversion_of(znode: Stored) -> int:
+    return znode.aversion if isinstance(znode, Znode) else int32_at(znode, 60)
+
+
 def data_size_of(znode: Stored) -> int:
     """The data length in bytes; 0 for null."""
     if isinstance(znode, Znode):
@@ -196,7 +219,10 @@ def data_size_of(znode: Stored) -> int:
 
 
 def data_of(znode: Stored) -> bytes | None:
-    return znode.data if isinstance(znode, Znode) else unpack(znode).data
+    if isinstance(znode, Znode):
+        return znode.data
+    data_at = _RECORD_SIZE + int32_at(znode, 0)
+    return znode[data_at : data_at + int32_at(znode, 4)]
 
 
 def _encode_packed_stat(record: bytes) -> bytes:

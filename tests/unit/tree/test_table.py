@@ -13,7 +13,7 @@ from quorate.errors import CorruptData
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
 from quorate.service import counters
-from quorate.tree import digest, path_index, snapshot
+from quorate.tree import acl, digest, path_index, snapshot
 from quorate.tree.page import PagedChildren
 from quorate.tree.pages import KeptSlots, Pages
 from quorate.tree.path_index import PathIndex
@@ -29,6 +29,8 @@ NEVER = Packing(paged_from=10**9, unpacked_max=10**9)
 OFTEN = Packing(paged_from=0, page_slots=4, unpacked_max=3, hot_zxids=3)
 TWINS = [b"/a/plumless", b"/a/buckeroo"]
 """They have the same CRC-32."""
+ACLS = [wire.encode_acl((bits, "world", "anyone")) for bits in (31, 31, 31, 23, 29, 30)]
+ACLS += [wire.encode_acl((31, "world", "anyone"), (1, "sasl", "x" * size)) for size in (1, 2, 600)]
 
 
 def new_tree(packing):
@@ -81,7 +83,7 @@ def draw_write(draw, deletes):
         return wire.delete(path)
     return draw.choice(
         [
-            *[wire.create(path, data)] * 3,
+            *[wire.create(path, data, acl=draw.choice(ACLS if parent else ACLS[-3:]))] * 3,
             *[wire.set_data(path, data)] * 4,
             wire.set_data(path, data, draw.randrange(3)),
             wire.create(path, data, draw.choice([0, 1])),
@@ -94,8 +96,7 @@ def draw_request(draw, deletes):
     if kind < 0.15:
         return wire.multi([draw_write(draw, deletes) for _ in range(draw.randrange(2, 5))])
     if kind < 0.18:
-        acl = wire.encode_acl((draw.choice([31, 31, 23]), "world", "anyone"))
-        return wire.set_acl(b"/a/%d" % draw.randrange(40), acl)
+        return wire.set_acl(b"/a/%d" % draw.randrange(40), draw.choice(ACLS))
     if kind > 0.95:
         path = b"/a/%d" % draw.randrange(40)
         more = [draw_write(draw, deletes) for _ in range(draw.randrange(4))]
@@ -118,7 +119,7 @@ def compare_with_a_dict(seed, steps):
         parts = [draw_request(draw, deletes) for _ in range(draw.randrange(1, 5))]
         assert apply(paged, *parts) == apply(plain, *parts)
         path = draw.choice([b"/", b"/a", *TWINS, *[b"/a/%d" % draw.randrange(40)] * 3])
-        opcode = draw.choice([OpCode.GET_DATA, OpCode.EXISTS, OpCode.GET_CHILDREN2])
+        opcode = draw.choice([OpCode.GET_DATA, OpCode.EXISTS, OpCode.GET_CHILDREN2, OpCode.GET_ACL])
         assert read(paged, opcode, path) == read(plain, opcode, path)
         if draw.random() < 0.02:
             for tree in (plain, paged):
@@ -149,6 +150,7 @@ def compare_with_a_dict(seed, steps):
 def small_slices(monkeypatch):
     monkeypatch.setattr(snapshot, "CHUNK_SIZE", 400)
     monkeypatch.setattr(digest, "SLICE_ZNODES", 3)
+    monkeypatch.setattr(acl, "INTERNED_MAX", 3)
     monkeypatch.setattr(path_index, "BUCKET_ENTRIES_MAX", 9)
 
 

@@ -15,8 +15,9 @@ from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Part
 from quorate.tree import reads
 from quorate.tree.cuts import sweep_views
+from quorate.tree.table import Packing
 from quorate.tree.tree import Tree
-from support.group_trees import Caller, Namespace, decide, finish, outcome, page, prepare
+from support.group_trees import Caller, Namespace, decide, finish, outcome, page, prepare, reshard
 from support.mutants import catches
 from support.views import cut, cut_request, data_at, in_view, read_at
 
@@ -112,6 +113,24 @@ def test_a_read_needs_both_acls(me):
     cut(me, 2)
     me.do(wire.set_acl(b"/a", open_acl(31)))
     assert [data_at(me, n, b"/a") for n in (1, 2)] == [b"old", ErrorCode.NO_AUTH]
+
+
+def test_a_revocation_counts_when_the_znode_is_packed_or_has_moved():
+    """The view shows the open znode in neither case."""
+    space = Namespace(Tree(packing=Packing(unpacked_max=0)), Tree())
+    space.create(b"/p", b"/p/a", data=b"old")
+    one = space.clients[1]
+    cut(one, 1)
+    one.do(wire.set_acl(b"/p/a", open_acl(16)))
+    one.tree.fold_changes()
+    assert isinstance(one.tree.state.znodes[b"/p/a"], bytes)
+    assert data_at(one, 1, b"/p/a") == ErrorCode.NO_AUTH
+    one.do(reshard(b"/p", 2))
+    space.mover(1).move(b"/p")
+    space.mover(1).sweep()
+    assert b"/p/a" not in one.tree.znodes
+    assert data_at(one, 1, b"/p/a") == ErrorCode.NO_AUTH
+    assert space.trees[2].acl_of(b"/p/a").wire == open_acl(16)
 
 
 def test_malformed_requests_are_answered():

@@ -38,7 +38,9 @@ from quorate.tree.znode import (
     ObjectZnode,
     Stored,
     Znode,
+    acl_of,
     czxid_of,
+    encode_record,
     has_ttl,
     is_plain,
     unpack,
@@ -146,7 +148,7 @@ def _import(state: State, group: Group, txn: Transaction, shard: Shard, data: by
             if abs(offset_ms) >= _TIME_MS_END:
                 raise RemoteProtocolError("an object's time is impossible")
             znode.instance.clock_offset_ms = offset_ms
-        _put(state, group, path, record if is_plain(znode) else znode)
+        _put(state, group, path, encode_record(path, znode) if is_plain(znode) else znode)
 
 
 def _add_ancestors(state: State, group: Group, txn: Transaction, path: bytes) -> None:
@@ -182,7 +184,7 @@ def _put(state: State, group: Group, path: bytes, znode: Stored) -> None:
         _remove(state, group, path)
         strays.add(state, path, znode)
         return
-    new = unpack(znode) if isinstance(znode, bytes) else znode
+    new = unpack(znode, acl_of(znode, state.acls)) if isinstance(znode, bytes) else znode
     if path in group.shards.spread:
         strays.keep_own_part(new, hand_over.existing(state, path))
     strays.replace(state, path, new)
