@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from importlib.util import find_spec
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -28,10 +29,26 @@ from support.harness import PATIENCE, wait_until
 pytestmark = pytest.mark.process
 
 
+everywhere = pytest.mark.parametrize("place", ["relayed", "secured"], indirect=True)
+
+
 @pytest.fixture
-def client(server):
+def place(request, clusters):
+    """Has the ``hosts`` of ``server``, or of a chroot behind TLS."""
+    name = getattr(request, "param", "relayed")
+    if name == "relayed":
+        return request.getfixturevalue("server")
+    cluster = clusters[name]
+    root = cluster.new_root()
+    with quorate.connect_sync(cluster.hosts("")) as own:
+        own.create(root)
+    return SimpleNamespace(hosts=cluster.hosts(root))
+
+
+@pytest.fixture
+def client(place):
     """A client that must keep its first connection."""
-    with quorate.connect_sync(server.hosts, session_timeout_ms=40_000) as opened:
+    with quorate.connect_sync(place.hosts, session_timeout_ms=40_000) as opened:
         states = opened.states()
         yield opened
         opened.sync()
@@ -64,7 +81,9 @@ def interrupted(call, point, handler):
 
     def trace(frame, event, _):
         # Elsewhere a caller changes nothing that is shared, so each function is one point.
-        frame.f_trace_opcodes = frame.f_code.co_filename.endswith(("/lane.py", "/engine.py"))
+        frame.f_trace_opcodes = frame.f_code.co_filename.endswith(
+            ("/lane.py", "/wires.py", "/engine.py")
+        )
         if event in ("opcode", "call") and next(steps) == point:
             reached.append(True)
             handler()
@@ -103,6 +122,7 @@ def alarm():
     raise Alarm
 
 
+@everywhere
 def test_a_lone_caller_does_not_post_to_the_clients_thread(client, posts):
     """Neither for a read, a write nor a refusal, except when the machine stalls."""
     client.create("/alone")
@@ -113,6 +133,7 @@ def test_a_lone_caller_does_not_post_to_the_clients_thread(client, posts):
     assert len(posts) < 100
 
 
+@everywhere
 def test_a_handler_may_raise_at_every_instruction_of_a_write(client):
     """The exception arrives, the write happens at most once, and the connection stays usable."""
     client.create("/raised")
@@ -134,6 +155,7 @@ def test_a_handler_may_raise_at_every_instruction_of_a_write(client):
     assert 0 < version < len(raised)
 
 
+@everywhere
 def test_a_handler_may_call_at_every_instruction_of_a_write(client):
     """Both writes happen once, and each caller gets its own reply."""
     client.create("/nested")
@@ -175,6 +197,7 @@ def warm(client):
     return lock
 
 
+@everywhere
 def test_a_free_lock_does_not_post_to_the_clients_thread(client, posts):
     """Nor do the calls in its block, except when the machine stalls."""
     lock, fence = warm(client), 0
@@ -258,7 +281,8 @@ def test_the_session_outlives_a_handler_that_does_not_return(server, monkeypatch
         assert hold.is_sure
 
 
-def test_a_storm_of_signals_loses_and_doubles_nothing(server):
+@everywhere
+def test_a_storm_of_signals_loses_and_doubles_nothing(place):
     """Handlers raise or write, also within each other, while a lock is held."""
     program = """
         class Alarm(Exception):
@@ -293,7 +317,7 @@ def test_a_storm_of_signals_loses_and_doubles_nothing(server):
             print(hold.is_sure)
         print(len(list(states)))
     """
-    assert run(server, program) == ["True", "True", "True", "True", "2"]
+    assert run(place, program) == ["True", "True", "True", "True", "2"]
 
 
 @pytest.mark.parametrize("is_reset", [True, False])
@@ -354,6 +378,7 @@ def test_writes_wait_for_a_node_that_does_not_read(server, client):
         assert sorted(write.result().version for write in writes) == list(range(1, 31))
 
 
+@everywhere
 def test_threads_take_the_lane_from_each_other(client):
     """Each gets its own replies, of any size."""
 
@@ -379,7 +404,8 @@ def test_events_arrive_after_the_last_call(server, client):
 
 
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
-def test_under_gevent_asyncio_runs_beside_it_and_greenlets_may_be_stopped(server):
+@everywhere
+def test_under_gevent_asyncio_runs_beside_it_and_greenlets_may_be_stopped(place):
     """By a timeout or a kill, while they wait for a reply."""
     program = """
         import gevent.monkey
@@ -400,7 +426,7 @@ def test_under_gevent_asyncio_runs_beside_it_and_greenlets_may_be_stopped(server
                 assert all(reader.successful() for reader in readers)
             print(client.set("/green", b"").version)
     """
-    assert run(server, program) == ["ran", "1"]
+    assert run(place, program) == ["ran", "1"]
 
 
 def test_a_log_handler_that_raises_costs_no_hold(server, client):
@@ -464,7 +490,8 @@ def test_a_lazy_client_outlives_a_lack_of_descriptors_at_its_first_use(server, f
 
 
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
-def test_under_gevent_real_threads_and_signal_handlers_may_call(server):
+@everywhere
+def test_under_gevent_real_threads_and_signal_handlers_may_call(place):
     """Its thread pool has real threads, and ``signal_handler`` starts a greenlet."""
     program = """
         import gevent.monkey
@@ -481,7 +508,7 @@ def test_under_gevent_real_threads_and_signal_handlers_may_call(server):
                 gevent.sleep(0.01)
         print("done")
     """
-    assert run(server, program) == ["done"]
+    assert run(place, program) == ["done"]
 
 
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")

@@ -6,8 +6,8 @@ because a signal handler may have interrupted the caller. So nobody holds a lock
 caller's steps is a single call of a C function:
 
     claim     ``append`` to the previous exchange's ``claims``; the first item wins
-    I/O       ``results.extend(map(write, islice(permits, 1)))`` takes a permit, makes the system
-              call and stores its result. A recall stops further I/O by taking all permits
+    I/O       takes a permit, makes a call and stores its result (``wires.py``). A recall stops
+              further I/O by taking all permits
     commit    ``append`` to the exchange's ``commits``; the first item wins
     change    ``any(starmap(setattr, changes))``; the first thread to run it exhausts the iterator
 
@@ -25,27 +25,22 @@ client's thread and the session core. For example:
 
 This relies on details of CPython:
     * Signal handlers and thread switches happen between bytecodes, and a step runs no bytecode. So
-      ``write``, ``read`` and the setters must not be Python code. Without the GIL there is no lane.
-    * A system call does release the GIL, so ``Exchange.stop`` waits for one that has its permit.
+      the setters must not be Python code. Without the GIL there is no lane.
+    * I/O does release the GIL, so a recall waits for a step that has its permit.
 
 Rejected alternatives:
     * Posting every request costs two thread switches, which take longer than a read itself.
     * A mutex around the core would deadlock in step 2, and a reentrant one would let the handler
       see a half-updated core. With either kind, a handler that raises could leave it that way.
-    * ``data = sock.recv(n)`` loses the bytes if a handler raises before the assignment.
 
-Invariants:
-    * a request is completed either by its caller or by the core, never by both
-    * ``Exchange.results`` accounts for every byte that a caller has written or read
+Invariant: a request is completed either by its caller or by the core, never by both.
 """
 
 from __future__ import annotations
 
-import io
 import select
-import time
 from collections.abc import Iterator
-from itertools import islice, starmap
+from itertools import starmap
 from types import BuiltinFunctionType
 from typing import Any, Final
 
@@ -54,14 +49,12 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.core.free_locks import Acquisition, Release
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Position, Shortcut
-from quorate.client.dialling import READ_BYTES
 from quorate.client.sync.loop_thread import LoopThread, WakeupSocket
+from quorate.client.sync.wires import Steps, Wire
 
 REPLY_WAIT_MS: Final = 50
 """How long a caller waits for bytes before it leaves its request to the client's thread."""
 
-_READS: Final = (READ_BYTES,) * 4
-_ATTEMPTS_MAX: Final = 5_000
 _NO_CHANGES: Final[Iterator[tuple[object, str, object]]] = iter(())
 
 
@@ -72,9 +65,7 @@ class Exchange:
         subject: the request, or the contender whose lock is being acquired or released.
         data: the bytes to send.
         sent_ms: when the round trip began.
-        permits: one argument for each system call still allowed: ``data``, then sizes to read.
-        results: what each system call has returned; None if the socket was not ready.
-        error: what a system call has raised.
+        steps: the caller's I/O so far.
         commits: only the first item counts: the session's new position if the caller has completed
             the round trip, or None if the client's thread has taken it over.
         claims: only the first item counts: the next exchange, or None if the lane was recalled.
@@ -84,8 +75,7 @@ class Exchange:
     """
 
     __slots__ = (
-        "after", "before", "claims", "commits", "data", "error", "is_io_done",
-        "permits", "results", "sent_ms", "subject",
+        "after", "before", "claims", "commits", "data", "is_io_done", "sent_ms", "steps", "subject",
     )  # fmt: skip
 
     def __init__(
@@ -93,24 +83,10 @@ class Exchange:
     ) -> None:
         self.subject, self.data, self.sent_ms = subject, data, sent_ms
         self.before = self.after = _NO_CHANGES
-        self.permits: Iterator[Any] = iter((data, *_READS))
-        self.results: list[Any] = []
-        self.error: OSError | None = None
+        self.steps = Steps()
         self.commits: list[Position | None] = []
         self.claims: list[Exchange | None] = []
         self.is_io_done = False
-
-    def stop(self) -> tuple[bytes, list[bytes]]:
-        """Forbid the calling thread further I/O; return the bytes it wrote and chunks it read."""
-        used = 1 + len(_READS) - len(list(self.permits))
-        for attempt in range(_ATTEMPTS_MAX):  # a deadline could pass while the process is paused
-            if len(self.results) == used or self.error is not None:
-                break
-            time.sleep(0.001 if attempt > 10 else 0)  # the caller is within its system call
-        else:
-            self.error = OSError("a caller's system call has left no result")
-        written, *chunks = self.results or [0]
-        return self.data[: written or 0], [chunk for chunk in chunks if chunk is not None]
 
 
 class Lane:
@@ -118,7 +94,7 @@ class Lane:
 
     Args:
         shortcut: encodes requests and decodes replies without changing the session core.
-        file: the session's non-blocking socket.
+        wire: the session's connection.
         wakeup: interrupts a caller's ``poll`` when the client's thread ends the loan.
         loop: the event loop of the client's thread.
 
@@ -128,15 +104,15 @@ class Lane:
     """
 
     def __init__(
-        self, shortcut: Shortcut, file: io.FileIO, wakeup: WakeupSocket, loop: LoopThread
+        self, shortcut: Shortcut, wire: Wire, wakeup: WakeupSocket, loop: LoopThread
     ) -> None:
         self.shortcut = shortcut
         self.last = Exchange(None, b"", 0)
         self.last.commits.append(shortcut.start)
         self.loop_polls = True
         self._loop = loop
-        self._file = file
-        self._descriptors = (file.fileno(), wakeup.reader.fileno())
+        self.wire = wire
+        self._descriptors = (wire.descriptor, wakeup.reader.fileno())
         # Do not reuse gevent's poll object: it crashes the process if another OS thread uses it.
         self._poll = self._new_poll() if isinstance(select.poll, BuiltinFunctionType) else None
 
@@ -216,33 +192,23 @@ class Lane:
         return poll
 
     def _transfer(self, exchange: Exchange, frames: int, wait_ms: int) -> bytes:
-        results, permits, data = exchange.results, exchange.permits, b""
+        """Write the exchange's bytes, if any; return ``frames`` frames or more, or else nothing."""
+        wire, steps, data, end = self.wire, exchange.steps, b"", 0
         try:
-            results.extend(map(self._file.write, islice(permits, 1)))
+            is_sent = not exchange.data or wire.send(steps, exchange.data)
             if self.loop_polls:
                 self.loop_polls = False
                 self._loop.wakeup.wake()
-            count = 1
-            if results and results[0] == len(exchange.data):
-                poll = self._poll or self._new_poll()
-                while poll.poll(wait_ms):
-                    results.extend(map(self._file.read, islice(permits, 1)))
-                    if len(results) == count or not results[count]:
-                        break
-                    data += results[count]
-                    count += 1
-                    end = 4 + int.from_bytes(data[:4])
-                    if frames == 2:
-                        end += 4 + int.from_bytes(data[end : end + 4])
-                    if len(data) >= end:
-                        break
-        except OSError as error:
-            if error.__traceback__ and error.__traceback__.tb_next:
-                raise  # it comes from a Python frame, so from a signal handler
-            exchange.error = error
+            poll = self._poll or self._new_poll()
+            while is_sent and poll.poll(wait_ms) and (more := wire.receive(steps)) is not None:
+                data += more
+                while (following := end + 4 + int.from_bytes(data[end : end + 4])) <= len(data):
+                    end, frames = following, frames - 1
+                    if not frames:
+                        return data
+            return b""
         finally:
             exchange.is_io_done = True
-        return data
 
     def _commit(self, exchange: Exchange, after: Position) -> bool:
         """Mark an exchange as completed by its caller; False if it was taken over first."""

@@ -6,7 +6,6 @@ the lease depends on the difference (``SessionCore.closed``).
 
 from __future__ import annotations
 
-import io
 import os
 import socket
 import ssl
@@ -31,11 +30,14 @@ from quorate.client.dialling import (
 )
 from quorate.client.driver import Owner
 from quorate.client.sync.loop_thread import Call, Future, LoopThread, Task
+from quorate.client.sync.wires import Progress, TlsWire, Wire
 from quorate.client.tls import why_refused
 from quorate.errors import QuorateError
+from quorate.platforms import IS_POSIX
 from quorate.protocol.extensions import SocketAddress
 
 _CONGESTED_BYTES: Final = 64 << 10
+_RECORD_BYTES: Final = 16 << 10  # the most that a TLS record holds
 
 
 class SocketLink:
@@ -43,14 +45,12 @@ class SocketLink:
 
     Attributes:
         descriptor: the socket's file descriptor; -1 without a socket.
-        written: a prefix that the next ``write`` skips, because a calling thread has sent it.
     """
-
-    _file: io.FileIO | None = None
 
     def __init__(self, driver: Owner, loop: LoopThread, endpoint: Endpoint) -> None:
         self.descriptor = -1
-        self.written = b""
+        self._wire: Wire | None = None
+        self._written = b""  # the next ``write`` skips this, because a calling thread has sent it
         self._driver, self._loop = driver, loop
         self._socket: socket.socket | None = None
         self._tls: ssl.SSLObject | None = None
@@ -61,26 +61,39 @@ class SocketLink:
         loop.call_soon(self._dialling.step)
 
     @property
-    def is_plain_and_idle(self) -> bool:
-        """Whether the link has a socket, uses no TLS, and has no buffered bytes to send."""
-        return self._socket is not None and self._tls is None and not self._unsent
+    def idle_wire(self) -> Wire | None:
+        """The connection for calling threads, if they can use it and no bytes wait to be sent."""
+        return None if self._unsent else self._wire
 
-    @property
-    def file(self) -> io.FileIO:
-        """The socket as a file, whose methods are C functions even under gevent (``lane.py``)."""
-        # Before Python 3.12, ``cached_property`` takes a lock that a fork can leave locked.
-        if self._file is None:
-            self._file = io.FileIO(self.descriptor, "r+", closefd=False)
-        return self._file
+    def resume_writing(self, progress: Progress) -> None:
+        """Go on where a calling thread has stopped. The next ``write`` must repeat its request."""
+        self._written = progress.written
+        if progress.error is None:
+            self._send(progress.unsent + self._outgoing.read())
+        else:
+            self.abort()  # how much was written may be unknown
+
+    def resume_reading(self, progress: Progress) -> None:
+        """Report to the driver what a calling thread has received."""
+        if progress.decrypted:
+            self._driver.on_data(self, progress.decrypted)
+        if self._tls is not None:
+            self._decrypt(self._tls, b"")
+        for chunk in progress.chunks:
+            self._receive(chunk)
+        if progress.error is not None:
+            self.lose(progress.error)
 
     def write(self, data: bytes) -> None:
         """Send bytes without blocking; buffer what the socket cannot take yet."""
-        if self.written:
-            assert data.startswith(self.written)
-            data, self.written = data[len(self.written) :], b""
-        if self._tls is not None:
-            with suppress(ssl.SSLError):  # the reading side reports it
+        if self._written:
+            assert data.startswith(self._written)
+            data, self._written = data[len(self._written) :], b""
+        if self._tls is not None and self._socket is not None and data:
+            try:  # noqa: SIM105 - ``suppress`` costs three calls
                 self._tls.write(data)
+            except ssl.SSLError:
+                pass  # the reading side reports it
             data = self._outgoing.read()
         self._send(data)
 
@@ -200,6 +213,10 @@ class SocketLink:
         return sock
 
     def _open(self) -> None:
+        if IS_POSIX and self._tls is None:
+            self._wire = Wire(self.descriptor)
+        elif IS_POSIX and self._tls is not None and TlsWire.suits(self._tls):
+            self._wire = TlsWire(self.descriptor, self._tls, self._incoming, self._outgoing)
         self._loop.readers[self.descriptor] = self.read
         self._driver.on_opened(self)
 
@@ -208,6 +225,7 @@ class SocketLink:
             self._loop.readers.pop(self.descriptor, None)
             self._loop.writers.pop(self.descriptor, None)
             sock, self._socket, self.descriptor = self._socket, None, -1
+            self._wire = None
             self._unsent.clear()
             sock.close()
 
@@ -224,9 +242,9 @@ class SocketLink:
         except OSError as error:
             self.lose(error)
         else:
-            self.receive(data)
+            self._receive(data)
 
-    def receive(self, data: bytes) -> None:
+    def _receive(self, data: bytes) -> None:
         """Pass received bytes to the driver, decrypted if need be; no bytes mean end of stream."""
         if not data:
             self.lose(None)
@@ -236,16 +254,22 @@ class SocketLink:
             self._decrypt(self._tls, data)
 
     def _decrypt(self, tls: ssl.SSLObject, data: bytes) -> None:
+        if self._socket is None:
+            return
         self._incoming.write(data)
         parts, is_over, failure = [], True, None
         try:
-            while part := tls.read(READ_BYTES):
+            while part := tls.read(_RECORD_BYTES):
                 parts.append(part)
+                if not self._incoming.pending:  # another read would cost an exception
+                    is_over = False
+                    break
         except ssl.SSLWantReadError:
             is_over = False
         except ssl.SSLError as error:
             failure = None if isinstance(error, ssl.SSLZeroReturnError) else error
-        self._send(self._outgoing.read())
+        if self._outgoing.pending:
+            self._send(self._outgoing.read())
         if parts:
             self._driver.on_data(self, b"".join(parts))
         if is_over:

@@ -3,7 +3,7 @@
 While no request is outstanding, this thread lends the socket to calling threads (``lane.py``), and
 takes it back before it does anything else. It does not poll the socket while they use it, or every
 reply would wake it. Instead it checks at intervals whether the calls have stopped. There is no lane
-with TLS, nor with groups, whose router must see every request.
+with groups, whose router must see every request.
 
 Invariant: the core and the link do not change while the socket is lent.
 """
@@ -24,6 +24,7 @@ from quorate.client.driver import Driver, Link, Loop, Owner
 from quorate.client.sync.lane import REPLY_WAIT_MS, Exchange, Lane
 from quorate.client.sync.link import SocketLink
 from quorate.client.sync.loop_thread import Call, Cancelled, LoopThread
+from quorate.client.sync.wires import Progress
 from quorate.client.values import State
 
 POLL_MS: Final = 10
@@ -110,9 +111,9 @@ class ThreadDriver(Driver):
     def _idle(self) -> list[Call]:
         """Wait for the loop's next work; if possible, lend the socket to callers meanwhile."""
         link, thread = self._links.get(self.core), self._thread
-        if not (isinstance(link, SocketLink) and link.is_plain_and_idle and self._may_lend()):
+        if not (isinstance(link, SocketLink) and (wire := link.idle_wire) and self._may_lend()):
             return thread.wait()
-        lane = self.lane = Lane(Shortcut(self.core), link.file, self._thread.caller_wakeup, thread)
+        lane = self.lane = Lane(Shortcut(self.core), wire, thread.caller_wakeup, thread)
         try:
             return self._monitor(lane, link)
         finally:
@@ -157,14 +158,14 @@ class ThreadDriver(Driver):
         if at is lane.shortcut.start and exchange is None:
             return
         if exchange is not None:
-            self._take_over(exchange, link)
+            self._take_over(exchange, lane.wire.take_over(exchange.steps), link)
         elif at.holds:
             self._turn()
         link.read()
 
-    def _take_over(self, exchange: Exchange, link: SocketLink) -> None:
+    def _take_over(self, exchange: Exchange, progress: Progress, link: SocketLink) -> None:
         """Replay a caller's unfinished round trip into the core, without sending any byte twice."""
-        link.written, chunks = exchange.stop()
+        link.resume_writing(progress)
         if not exchange.is_io_done:
             self._recalled, self._recalled_ms = exchange, now_ms()
             self._thread.caller_wakeup.wake()
@@ -172,7 +173,7 @@ class ThreadDriver(Driver):
                 self._no_lane_until_ms = self._recalled_ms + CONTENTION_PAUSE_MS
         subject = exchange.subject
         assert subject is not None
-        is_sent = bool(link.written) or exchange.error is not None
+        is_sent = bool(progress.written) or progress.error is not None
         sent_ms = exchange.sent_ms if is_sent else now_ms()
         if isinstance(subject, Request):
             self.core.submit(subject, sent_ms)
@@ -180,15 +181,10 @@ class ThreadDriver(Driver):
             self.core.leave(subject, sent_ms)
         else:
             self.core.enter(subject, sent_ms)
-        if exchange.error is not None:
-            link.abort()  # how much was written may be unknown
         if is_sent:
             self._turn()
         else:  # send later, since a cancellation by the caller may be waiting in ``posts``
             self._thread.posts.append(self._turn)
-        for chunk in chunks:
-            link.receive(chunk)
-        if exchange.error is not None:
-            link.lose(exchange.error)
+        link.resume_reading(progress)
         if isinstance(subject, Request) and subject.due_ms is not None and not subject.is_settled:
             self._set_deadline(subject, subject.due_ms)
