@@ -125,7 +125,8 @@ async def listening(connect: Callable[[], asyncio.Protocol]) -> AsyncIterator[in
     finally:
         server.close()
         for protocol in made:
-            (getattr(protocol, "transport", None) or protocol._transport).abort()
+            own = getattr(protocol, "_transport", protocol)  # with TLS, it is a transport itself
+            getattr(protocol, "transport", own).abort()
         await settle()
 
 

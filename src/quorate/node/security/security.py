@@ -52,6 +52,7 @@ class PeerSecurity:
         self.mode = mode
         self.material = material
         self.refusals = RefusalLog("the port for nodes")
+        self._pacer = Pacer()
 
     def accepted(self, protocol: asyncio.Protocol) -> asyncio.Protocol:
         """Wrap the protocol of an incoming connection."""
@@ -65,6 +66,7 @@ class PeerSecurity:
                 handshake_seconds=_PEER_HANDSHAKE_SECONDS,
                 on_refusal=self.refusals.log,
                 takes_plaintext=self.mode != "require",
+                pacer=self._pacer,
             ),
         )
 

@@ -6,37 +6,45 @@ protocol gets that call at once, so its connection limits cover handshakes too. 
 after the handshake; earlier writes are buffered.
 
     socket -> TlsProtocol -> ssl.MemoryBIO -> SSLObject -> protocol.data_received
-    socket <- write_now   <- ssl.MemoryBIO <- SSLObject <- TlsTransport.write
+    socket <- write_one   <- ssl.MemoryBIO <- SSLObject <- TlsProtocol.write
 
 States: FIRST (nothing received) -> HANDSHAKING -> OPEN | PLAIN -> DEAD
 
 Invariants:
     * no application data passes before the handshake is done and the certificate is accepted
     * the bytes buffered until then are limited, and so is the handshake's duration
-    * client handshakes run one per loop iteration (``Pacer``): each costs about a millisecond, and
-      a thousand at once must not delay heartbeats
+    * a listener runs one handshake per loop iteration (``Pacer``): each costs about a millisecond,
+      and a thousand at once must not delay heartbeats
     * the reason for a refusal is reported once
+    * a lost connection leaves no reference cycle (``node/memory.py``)
 """
 
 from __future__ import annotations
 
 import asyncio
-import enum
 import ssl
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
-from quorate.node.peers.write_now import socket_of, write_now
+from quorate.node.peers.write_now import socket_of, write_one
 from quorate.node.security.failures import PLAINTEXT, TLS_RECORD, why
 from quorate.protocol.extensions import OWN_CLIENT, OWN_SUPERVISOR, TLS_ONLY
 
-_HANDSHAKE_BYTES_MAX = 128 << 10
-_READ_BYTES = 256 << 10
-_WRITE_BYTES = 256 << 10
-_EARLY_BYTES_MAX = 64 << 10
-_LINGER_SECONDS = 0.5
+_HANDSHAKE_BYTES_MAX: Final = 128 << 10
+_RECORD_BYTES_MAX: Final = 16 << 10
+"""A read returns one record at most, and allocates as much as it asks for."""
+_WRITE_BYTES: Final = 256 << 10
+_EARLY_BYTES_MAX: Final = 64 << 10
+_LINGER_SECONDS: Final = 0.5
+_NOBODY: Final = asyncio.Protocol()
+
+_FIRST: Final = 0
+_HANDSHAKING: Final = 1
+_OPEN: Final = 2
+_PLAIN: Final = 3
+_DEAD: Final = 4
 
 HandshakeCheck = Callable[[ssl.SSLObject], str | None]
 
@@ -88,84 +96,80 @@ class TlsOptions(NamedTuple):
     pacer: Pacer | None = None
 
 
-class _State(enum.Enum):
-    FIRST = 0
-    HANDSHAKING = 1
-    OPEN = 2
-    PLAIN = 3
-    DEAD = 4
-
-
 class TlsProtocol(asyncio.Protocol):
-    """The protocol on the raw socket; decrypts for ``inner`` and encrypts what it writes."""
+    """The protocol of the raw socket, and the transport of ``inner``.
+
+    It does not inherit from ``asyncio.Transport``, because a compiled class cannot inherit slots.
+    """
 
     def __init__(self, inner: asyncio.Protocol, options: TlsOptions) -> None:
         self._inner = inner
         self._options = options
-        self._state = _State.FIRST
+        self._state = _FIRST
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self.ssl_object = options.context.wrap_bio(
+        self._ssl_object = options.context.wrap_bio(
             self._incoming, self._outgoing, server_side=options.is_serving
         )
+        # The methods of SSLObject only pass the call on, which costs a Python frame.
+        records = getattr(self._ssl_object, "_sslobj", self._ssl_object)
+        self._read_record: Callable[[int], bytes] = records.read
+        self._write_records: Callable[[bytes], int] = records.write
+        self._feed: Callable[[bytes], int] = self._incoming.write
+        self._drain: Callable[[], bytes] = self._outgoing.read
         self._early: list[bytes] = []  # written by ``inner`` before the handshake was done
         self._early_bytes = 0
         self._is_closing = False
         self._is_paced = False
         self._is_ended = False
         self._timeout: asyncio.TimerHandle | None = None
-        self._transport: TlsTransport
         self._host = ""
         self._descriptor = -1
-        self.raw: asyncio.Transport
+        self._raw: asyncio.Transport
 
     # ---- from the loop -------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Connect the inner protocol and, as the client side, start the handshake."""
-        self.raw = cast("asyncio.Transport", transport)
-        self._descriptor = socket_of(self.raw)
-        peer = self.raw.get_extra_info("peername")
+        self._raw = cast("asyncio.Transport", transport)
+        self._descriptor = socket_of(self._raw)
+        peer = self._raw.get_extra_info("peername")
         self._host = str(peer[0]) if peer else "unknown"
         loop = asyncio.get_running_loop()
         self._timeout = loop.call_later(self._options.handshake_seconds, self._is_late)
-        self._transport = TlsTransport(self)
-        self._inner.connection_made(self._transport)
-        if not self._options.is_serving and not self.raw.is_closing():
-            self._state = _State.HANDSHAKING
+        self._inner.connection_made(cast("asyncio.Transport", self))
+        if not self._options.is_serving and not self._raw.is_closing():
+            self._state = _HANDSHAKING
             self._handshake()
 
     def data_received(self, data: bytes) -> None:
         """Bytes from the wire."""
-        if self._state is _State.OPEN:
-            self._incoming.write(data)
+        if self._state == _OPEN:
+            self._feed(data)
             self._decrypt()
-        elif self._state is _State.PLAIN:
+        elif self._state == _PLAIN:
             self._inner.data_received(data)
-        elif self._state is not _State.DEAD:
+        elif self._state != _DEAD:
             self._begin(data)
 
     def eof_received(self) -> bool | None:
         """Handle EOF from the peer."""
-        if self._state in (_State.OPEN, _State.PLAIN):
+        if self._state in (_OPEN, _PLAIN):
             return self._end()
         # A connection that closes without sending is a port probe, not an error.
-        if self._state is not _State.DEAD and not self._is_port_probe():
+        if self._state != _DEAD and not self._is_port_probe():
             self._refuse("it closed the connection in the middle of the TLS handshake")
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
         """The connection is gone."""
-        if (
-            exc is not None
-            and self._state in (_State.FIRST, _State.HANDSHAKING)
-            and not self._is_port_probe()
-        ):
+        if exc is not None and self._state in (_FIRST, _HANDSHAKING) and not self._is_port_probe():
             self._report_refusal(f"it dropped the connection in the TLS handshake ({exc})")
-        self._state = _State.DEAD
+        self._state = _DEAD
         self._early.clear()
         self._stop_clock()
-        self._inner.connection_lost(exc)
+        inner, self._inner = self._inner, _NOBODY
+        inner.connection_lost(exc)
 
     def pause_writing(self) -> None:
         """Pass backpressure on to the inner protocol."""
@@ -175,53 +179,82 @@ class TlsProtocol(asyncio.Protocol):
         """Release the backpressure."""
         self._inner.resume_writing()
 
-    # ---- from the transport --------------------------------------------------------------------
+    # ---- from the inner protocol ---------------------------------------------------------------
 
-    @property
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """As asyncio has it; ``peercert`` is the other side's certificate, checked."""
+        if name == "ssl_object":
+            return self._ssl_object
+        if name == "peercert":
+            try:
+                return self._ssl_object.getpeercert() or default
+            except ValueError:  # no handshake was done
+                return default
+        return self._raw.get_extra_info(name, default)
+
     def is_closing(self) -> bool:
         """Whether nothing more can be written."""
-        return self._is_closing or self.raw.is_closing()
+        return self._is_closing or self._raw.is_closing()
 
-    @property
-    def waiting_bytes(self) -> int:
+    def get_write_buffer_size(self) -> int:
         """Bytes written but not yet sent."""
-        return self._early_bytes + self.raw.get_write_buffer_size()
+        return self._early_bytes + self._raw.get_write_buffer_size()
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """Set the high-water and low-water marks."""
+        self._raw.set_write_buffer_limits(high, low)
+
+    def pause_reading(self) -> None:
+        """Pause reading; data that is already decrypted is still delivered."""
+        self._raw.pause_reading()
+
+    def resume_reading(self) -> None:
+        """Read again."""
+        self._raw.resume_reading()
+
+    def writelines(self, parts: Iterable[bytes]) -> None:
+        """Send in one go."""
+        self.write(b"".join(parts))
 
     def write(self, data: bytes) -> None:
         """Send, now if possible."""
-        if self.is_closing or not data:
+        if self.is_closing() or not data:
             return
-        if self._state is _State.OPEN:
+        if self._state == _OPEN:
             self._encrypt(data)
-        elif self._state is _State.PLAIN:
-            write_now(self.raw, self._descriptor, (data,))
+        elif self._state == _PLAIN:
+            write_one(self._raw, self._descriptor, data)
         elif self._early_bytes + len(data) > _EARLY_BYTES_MAX:
-            self.raw.abort()
+            self._raw.abort()
         else:
             self._early.append(data)
             self._early_bytes += len(data)
 
     def close(self) -> None:
         """Send close_notify and close once the output is flushed."""
-        if self.is_closing:
+        if self.is_closing():
             return
         self._is_closing = True
-        if self._state is _State.OPEN:
+        if self._state == _OPEN:
             with suppress(ssl.SSLError):  # do not wait for the peer's close_notify
-                self.ssl_object.unwrap()
+                self._ssl_object.unwrap()
             self._flush()
-        self.raw.close()
+        self._raw.close()
+
+    def abort(self) -> None:
+        """Close at once."""
+        self._raw.abort()
 
     # ---- the handshake -------------------------------------------------------------------------
 
     def _begin(self, data: bytes) -> None:
         """Handle bytes that arrive before the handshake is done."""
-        if self._state is _State.FIRST:
+        if self._state == _FIRST:
             if data[0] != TLS_RECORD:
                 self._take_plaintext(data)
                 return
-            self._state = _State.HANDSHAKING
-        self._incoming.write(data)
+            self._state = _HANDSHAKING
+        self._feed(data)
         if self._incoming.pending > _HANDSHAKE_BYTES_MAX:
             self._refuse("its TLS handshake is too long")
         elif self._options.pacer is None:
@@ -232,12 +265,12 @@ class TlsProtocol(asyncio.Protocol):
 
     def _paced_handshake(self) -> None:
         self._is_paced = False
-        if self._state is _State.HANDSHAKING and not self.raw.is_closing():
+        if self._state == _HANDSHAKING and not self._raw.is_closing():
             self._handshake()
 
     def _handshake(self) -> None:
         try:
-            self.ssl_object.do_handshake()
+            self._ssl_object.do_handshake()
         except ssl.SSLWantReadError:
             self._flush()
             return
@@ -245,26 +278,26 @@ class TlsProtocol(asyncio.Protocol):
             self._flush()  # the alert that tells the other side
             self._refuse(why(error, serving=self._options.is_serving))
             return
-        reason = self._options.check(self.ssl_object) if self._options.check is not None else None
+        reason = self._options.check(self._ssl_object) if self._options.check is not None else None
         if reason is not None:
             self._flush()
             self._refuse(reason)
             return
         self._stop_clock()
-        self._state = _State.OPEN
+        self._state = _OPEN
         self._flush()
         self._send_early()
-        if not self.is_closing:
+        if not self.is_closing():
             self._decrypt()
 
     def _take_plaintext(self, data: bytes) -> None:
         if not self._options.takes_plaintext:
             if OWN_CLIENT in data or OWN_SUPERVISOR in data:  # others would misread the alert
-                self.raw.write(TLS_ONLY)
+                self._raw.write(TLS_ONLY)
             self._refuse(PLAINTEXT)
             return
         self._stop_clock()
-        self._state = _State.PLAIN
+        self._state = _PLAIN
         self._send_early()
         self._inner.data_received(data)
 
@@ -275,28 +308,28 @@ class TlsProtocol(asyncio.Protocol):
 
     def _is_late(self) -> None:
         if self._is_port_probe():
-            self._state = _State.DEAD
-            self.raw.abort()
+            self._state = _DEAD
+            self._raw.abort()
             return
         self._refuse(f"its TLS handshake took more than {self._options.handshake_seconds} s")
 
     def _is_port_probe(self) -> bool:
-        return self._options.is_serving and self._state is _State.FIRST
+        return self._options.is_serving and self._state == _FIRST
 
     def _refuse(self, reason: str) -> None:
         self._report_refusal(reason)
-        self._state = _State.DEAD
+        self._state = _DEAD
         self._is_closing = True
         self._stop_clock()
         # Closing with unread bytes would reset the connection before the peer sees the alert. So
         # half-close, discard further input and abort later.
-        if not self.raw.is_closing():
+        if not self._raw.is_closing():
             try:
-                self.raw.write_eof()
+                self._raw.write_eof()
             except (OSError, RuntimeError):  # a reset; or uvloop has closed a cancelled dial
-                self.raw.abort()
+                self._raw.abort()
                 return
-            self._timeout = asyncio.get_running_loop().call_later(_LINGER_SECONDS, self.raw.abort)
+            self._timeout = asyncio.get_running_loop().call_later(_LINGER_SECONDS, self._raw.abort)
 
     def _report_refusal(self, reason: str) -> None:
         self._options.on_refusal(self._host, reason)
@@ -313,13 +346,13 @@ class TlsProtocol(asyncio.Protocol):
         parts: list[bytes] = []
         ended = False
         try:
-            while True:
-                part = self.ssl_object.read(_READ_BYTES)
+            while self._incoming.pending:  # OpenSSL takes no more than the record that it returns
+                part = self._read_record(_RECORD_BYTES_MAX)
                 if not part:
                     ended = True
                     break
                 parts.append(part)
-        except ssl.SSLWantReadError:
+        except ssl.SSLWantReadError:  # the rest of a record is still to come
             pass
         except ssl.SSLZeroReturnError:
             ended = True
@@ -336,89 +369,22 @@ class TlsProtocol(asyncio.Protocol):
 
     def _end(self) -> bool:
         """Deliver EOF; return whether to keep the connection open for replies."""
-        if self._is_ended or self.is_closing:
-            return not self.is_closing
+        if self._is_ended or self.is_closing():
+            return not self.is_closing()
         self._is_ended = True
         return bool(self._inner.eof_received())
 
     def _encrypt(self, data: bytes) -> None:
-        rest = memoryview(data)
+        done = 0
         try:
-            while rest:
-                rest = rest[self.ssl_object.write(rest[:_WRITE_BYTES]) :]
+            while done < len(data):
+                is_whole = not done and len(data) <= _WRITE_BYTES
+                done += self._write_records(data if is_whole else data[done : done + _WRITE_BYTES])
                 self._flush()
         except ssl.SSLError as error:
             self._refuse(why(error, serving=self._options.is_serving))
 
     def _flush(self) -> None:
-        data = self._outgoing.read()
+        data = self._drain()
         if data:
-            write_now(self.raw, self._descriptor, (data,))
-
-
-class TlsTransport(asyncio.Transport):
-    """The inner protocol's transport; recognisable by ``ssl_object`` in its extra info."""
-
-    def __init__(self, connection: TlsProtocol) -> None:
-        super().__init__()
-        self._connection = connection
-
-    def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """As asyncio has it; ``peercert`` is the other side's certificate, checked."""
-        connection = self._connection
-        if name == "ssl_object":
-            return connection.ssl_object
-        if name == "peercert":
-            try:
-                return connection.ssl_object.getpeercert() or default
-            except ValueError:  # no handshake was done
-                return default
-        return connection.raw.get_extra_info(name, default)
-
-    def is_closing(self) -> bool:
-        """Whether nothing more can be written."""
-        return self._connection.is_closing
-
-    def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Send, now if possible."""
-        self._connection.write(bytes(data))
-
-    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
-        """Send in one go."""
-        self._connection.write(b"".join(list_of_data))
-
-    def close(self) -> None:
-        """Close when everything has left."""
-        self._connection.close()
-
-    def abort(self) -> None:
-        """Close at once."""
-        self._connection.raw.abort()
-
-    def pause_reading(self) -> None:
-        """Pause reading; data that is already decrypted is still delivered."""
-        self._connection.raw.pause_reading()
-
-    def resume_reading(self) -> None:
-        """Read again."""
-        self._connection.raw.resume_reading()
-
-    def is_reading(self) -> bool:
-        """Whether data may come."""
-        return self._connection.raw.is_reading()
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Set the high-water and low-water marks."""
-        self._connection.raw.set_write_buffer_limits(high, low)
-
-    def get_write_buffer_size(self) -> int:
-        """Bytes that have not left."""
-        return self._connection.waiting_bytes
-
-    def get_write_buffer_limits(self) -> tuple[int, int]:
-        """The low-water and high-water marks."""
-        return self._connection.raw.get_write_buffer_limits()
-
-    def can_write_eof(self) -> bool:
-        """False: TLS 1.2 has no half-close."""
-        return False
+            write_one(self._raw, self._descriptor, data)
