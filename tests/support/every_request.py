@@ -86,6 +86,8 @@ def _at_path(path, scene):
     steps = (merging.JOIN, merging.ADD, merging.LEAVE, merging.SEAL)
     opened = Policy(1 << 40, True, {}, [Grant(path, "world", "anyone", 31)], {})
 
+    parent, _, last = path.rpartition(b"/")
+
     def creates(*modes, **options):
         return [zk.create(at, b"x", it, **options).body for it in modes for at in (path, child)]
 
@@ -121,6 +123,7 @@ def _at_path(path, scene):
         Op.ASK: [call(b"getvalue \x80"), call(DESCRIBE), call(DESCRIBE, b"")],
         Op.EXCHANGE: [name + INT.pack(step) + merging.encode_delta(delta) for step in steps],
         Op.CHANGES: [name + never + b"\1"],
+        Op.MAY_HOLD: [name + text(b"x"), text(parent or b"/") + text(last)],
         Op.RELAY: [name + never + merging.encode_deltas(it) + none for it in ([], [delta])],
         Op.LIST: [name + text(b""), name + text(groups.STAT_CURSOR)],
         Op.COUNT: [name],

@@ -6,10 +6,11 @@ password that has a fixed prefix, which marks every later handshake of that sess
 
     negotiate   int hangupTimeout | string clientHost | int clientPort | string nodeHost
                 | int nodePort | boolean routes
-    reply       int hangupTimeout | long requestMax | long replyMax | in a group: layout
+    reply       int hangupTimeout | long requestMax | long replyMax
+                | layout, or on a single cluster int 0 | byte flags (1: it grants locks)
 
-Both sides ignore further bytes, so that a later release can add fields. A single cluster would
-put them behind a group of 0.
+Both sides ignore further bytes and flags, so that a later release can add some. Earlier releases
+end the reply after the layout, or on a single cluster before it.
 """
 
 from __future__ import annotations
@@ -80,12 +81,14 @@ class Granted(NamedTuple):
         request_bytes_max: longest request, without its length prefix.
         reply_bytes_max: longest reply to a read.
         layout: of the groups; None on a single cluster.
+        grants_locks: the node answers the request of ``lock_grants.py``.
     """
 
     hangup_timeout_ms: int
     request_bytes_max: int
     reply_bytes_max: int
     layout: Layout | None = None
+    grants_locks: bool = False
 
 
 def is_own_session(password: bytes) -> bool:
@@ -118,9 +121,12 @@ def _read_address(reader: Reader) -> SocketAddress:
 
 def encode_granted(granted: Granted) -> bytes:
     """The body of the reply."""
-    hangup_timeout_ms, request_bytes_max, reply_bytes_max, layout = granted
+    hangup_timeout_ms, request_bytes_max, reply_bytes_max, layout, grants_locks = granted
     limits = _GRANTED.pack(hangup_timeout_ms, request_bytes_max, reply_bytes_max)
-    return limits if layout is None else limits + encode_layout(layout)
+    flags = b"\1" if grants_locks else b""
+    if layout is None:
+        return limits + (flags and INT.pack(0) + flags)
+    return limits + encode_layout(layout) + flags
 
 
 def parse_granted(frame: bytes, at: int = 0) -> Granted:
@@ -133,4 +139,6 @@ def parse_granted(frame: bytes, at: int = 0) -> Granted:
     hangup_ms, request_bytes, reply_bytes = reader.int32(), reader.int64(), reader.int64()
     has_layout = any(frame[reader.at : reader.at + 4])
     layout = read_layout(reader) if has_layout else None
-    return Granted(hangup_ms, request_bytes, reply_bytes, layout)
+    at = reader.at if has_layout else reader.at + INT.size
+    flags = frame[at] if at < len(frame) else 0
+    return Granted(hangup_ms, request_bytes, reply_bytes, layout, flags & 1 != 0)

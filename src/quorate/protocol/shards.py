@@ -329,4 +329,5 @@ def read_layout(reader: Reader) -> Layout:
     if reader.at + 8 > reader.end:
         return layout
     layout = layout._replace(restored_zxid=reader.int64())
-    return layout._replace(scope=tuple(reader.strings())) if reader.at < reader.end else layout
+    has_scope = reader.at + 4 <= reader.end  # the reply to ``negotiate`` has one more byte
+    return layout._replace(scope=tuple(reader.strings())) if has_scope else layout

@@ -94,6 +94,7 @@ class OpCode(IntEnum):
     # quorate extensions for the access policy, see access.py
     SET_ACCESS = 0x71750090
     GET_ACCESS = 0x71750091
+    MAY_HOLD = 0x717500A0  # quorate extension: the node grants a lock, see lock_grants.py
 
 
 WRITES: Final = frozenset(
@@ -152,6 +153,7 @@ READS: Final = frozenset(
         OpCode.PENDING,
         OpCode.IN_VIEW,
         OpCode.CHANGES,
+        OpCode.MAY_HOLD,
         OpCode.GET_ACCESS,
     }
 )

@@ -128,7 +128,9 @@ class RareRequests:
         asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self._settings
         hangup_ms = client.hangup_timeout_ms = grant_hangup_ms(client, asked)
         layout = self._group.layout_for(client, asked.routes)
-        granted = Granted(hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max, layout)
+        granted = Granted(
+            hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max, layout, grants_locks=True
+        )
         client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.OK, encode_granted(granted)))
 
     def _refuse_writes(self, client: Client, frames: bytes, code: ErrorCode) -> int:

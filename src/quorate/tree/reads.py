@@ -14,6 +14,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.extensions import STAT_COUNTER_MAX, is_own_session
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
+from quorate.protocol.lock_grants import BLOCKED, UNDECIDED, encode_ruling
 from quorate.protocol.zookeeper import (
     MULTI_END,
     MULTI_HEADER,
@@ -26,6 +27,7 @@ from quorate.protocol.zookeeper import (
 )
 from quorate.tree import access_requests, cache_locks, merging, object_calls
 from quorate.tree.acl import ADMIN, OPEN_ACL, READ
+from quorate.tree.lock_queue import is_ephemeral, verdict_on
 from quorate.tree.logins import without_notes
 from quorate.tree.paths import ROOT
 from quorate.tree.refused import Refused
@@ -383,6 +385,24 @@ def _changes(request: Request, reader: Reader) -> bytes:
     return request.reply(merging.encode_changes(request.state, path, znode, since))
 
 
+def _may_hold(request: Request, reader: Reader) -> bytes:
+    """Tell a contender whether it may hold (``protocol/lock_grants.py``), and watch its znode."""
+    lock, name = _path(reader), _path(reader)
+    parent, znodes = request.find(lock, READ), request.state.znodes
+    if not name[-1:].isdigit():
+        name = b"%b%010d" % (name, parent.sequence - 1)
+    prefix = lock if lock == ROOT else lock + b"/"
+    path, verdict = prefix + name, UNDECIDED
+    if request.watcher is not None and b"/" not in name and is_ephemeral(znodes.get(path)):
+        request.find(path, READ)
+        verdict = verdict_on(request.watches.queues, znodes, lock, parent, path)
+    if verdict != UNDECIDED:
+        request.watches.add(request.watches.data, path, request.watcher)
+    if verdict == BLOCKED:
+        request.watches.await_verdict(path, request.watcher)
+    return request.reply(encode_ruling(verdict, b"" if verdict == UNDECIDED else name))
+
+
 def _get_access(request: Request, reader: Reader) -> bytes:
     return request.reply(access_requests.answer(request.state, request.session, reader))
 
@@ -429,6 +449,7 @@ HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.WHO_AM_I: _who_am_i,
     OpCode.ASK: _ask,
     OpCode.CHANGES: _changes,
+    OpCode.MAY_HOLD: _may_hold,
     OpCode.GET_ACCESS: _get_access,
     OpCode.LIST: _only_in_groups,
     OpCode.COUNT: _only_in_groups,

@@ -538,6 +538,7 @@ class Tree:
         """
         if self._state.capture is not None:
             self._state.capture.close()
+        self.watches.queues.clear()
         restore_state(self._state, chunks)
 
     def fold_changes(self) -> None:

@@ -29,11 +29,14 @@ class EventSink(ABC):
         children: watched paths of getChildren.
         recursive: paths with recursive watches. While there are any, every creation, deletion
             and data change is reported, to the ``data`` table, whether its path is watched or not.
+        queues: the ``LockQueue`` of each lock that this node grants. It is told of the creation and
+            deletion of every child, under the child's path.
     """
 
     data: dict[bytes, Any]
     children: dict[bytes, Any]
     recursive: dict[bytes, Any]
+    queues: dict[bytes, Any]
 
     @abstractmethod
     def fire(
@@ -64,6 +67,9 @@ class Watches(EventSink):
     def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:
         """Arm a one-shot watch of ``watcher`` (whatever ``Tree.read`` was given) on ``path``."""
 
+    def await_verdict(self, path: bytes, watcher: Any) -> None:
+        """Let a one-shot data watch on a contender also report when that is no longer blocked."""
+
     def wake_caches(self) -> None:
         """Tell the caches of this node's clients, if it has any, that the grants have changed."""
 
@@ -75,6 +81,7 @@ class NullWatches(Watches):
         self.data = {}
         self.children = {}
         self.recursive = {}
+        self.queues = {}
 
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
@@ -94,6 +101,7 @@ class DeferredWatches(EventSink):
         self.data = watches.data
         self.children = watches.children
         self.recursive = watches.recursive
+        self.queues = watches.queues
 
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
@@ -103,7 +111,7 @@ class DeferredWatches(EventSink):
     def deliver(self) -> None:
         """Fire the buffered events, in order."""
         for table, event_type, path, zxid, acl in self._fired:
-            if path in table or self.recursive:
+            if path in table or self.recursive or table is self.queues:
                 self._watches.fire(table, event_type, path, zxid, acl)
         self._fired.clear()
 
@@ -121,6 +129,8 @@ def fire_created(
     """Report that ``path`` was created."""
     if path in watches.data or watches.recursive:
         watches.fire(watches.data, _CREATED, path, zxid, acl)
+    if parent_path in watches.queues:
+        watches.fire(watches.queues, _CREATED, path, zxid, acl)
     if parent_path in watches.children:
         watches.fire(watches.children, _CHILDREN_CHANGED, parent_path, zxid, parent_acl)
 
@@ -133,5 +143,7 @@ def fire_deleted(
         watches.fire(watches.data, DELETED, path, zxid, acl)
     if path in watches.children:
         watches.fire(watches.children, DELETED, path, zxid, acl)
+    if parent_path in watches.queues:
+        watches.fire(watches.queues, DELETED, path, zxid, acl)
     if parent_path in watches.children:
         watches.fire(watches.children, _CHILDREN_CHANGED, parent_path, zxid, parent_acl)

@@ -27,16 +27,19 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.extensions import is_own_session
+from quorate.protocol.lock_grants import VERDICT_EVENT
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.gate import Gate
-from quorate.tree.paths import found_above
+from quorate.tree.lock_queue import LockQueue
+from quorate.tree.paths import found_above, parent_of
 from quorate.tree.rights import LOOK_UP
 from quorate.tree.watch_events import DELETED, Watches
 
 _ONE_SHOT: Final = 1
 _PERSISTENT: Final = 2
+_AWAITS_VERDICT: Final = 4  # only beside _ONE_SHOT, and it ends with that
 
 WATCHES_MAX: Final = 4_000_000
 """About 1 GB."""
@@ -105,6 +108,7 @@ class ClientWatches(Watches):
         self.data: Table = {}
         self.children: Table = {}
         self.recursive: Table = {}
+        self.queues: dict[bytes, LockQueue] = {}
         self._held: dict[Watcher, dict[tuple[Kind, bytes], int]] = {}  # value: withheld event
         self._withheld_from: dict[Watcher, None] = {}
         self._leaving: dict[Watcher, None] = {}  # to be closed, or closed and not swept yet
@@ -157,6 +161,10 @@ class ClientWatches(Watches):
         """Arm a one-shot watch; arming it again changes nothing."""
         assert table is self.data or table is self.children
         self.arm(Kind.DATA if table is self.data else Kind.CHILDREN, path, watcher)
+
+    def await_verdict(self, path: bytes, watcher: Watcher) -> None:
+        if self.holds(Kind.DATA, path, watcher):  # unless a limit has refused it
+            self.data[path][watcher] |= _AWAITS_VERDICT
 
     def arm(self, kind: Kind, path: bytes, watcher: Watcher) -> None:
         """Set a watch; it is independent of other kinds on the same path."""
@@ -231,7 +239,7 @@ class ClientWatches(Watches):
         self._unindex(kind, path, watcher)
         for table, bit in self._places(kind):
             holders = table[path]
-            holders[watcher] &= ~bit
+            holders[watcher] &= ~(bit | _AWAITS_VERDICT if kind is Kind.DATA else bit)
             if not holders[watcher]:
                 del holders[watcher]
                 if not holders:
@@ -267,12 +275,15 @@ class ClientWatches(Watches):
         """Notify the watchers of ``path`` in ``table`` that may read it; remove one-shot watches.
 
         Args:
-            table: ``data`` or ``children`` of this object.
+            table: ``data``, ``children`` or ``queues`` of this object.
             event_type: an ``EventType``.
             path: the znode; for a change of children the parent.
             zxid: of the transaction; goes into the event, as in ZooKeeper since 3.9.
             acl: of the znode as it is, or was when it is gone.
         """
+        if table is self.queues:
+            self._update_queue(event_type, path, zxid)
+            return
         in_data = table is self.data
         notified = self._take(self.data if in_data else self.children, path, in_data=in_data)
         if in_data:
@@ -300,6 +311,28 @@ class ClientWatches(Watches):
             elif acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
                 watcher.notify(frame)
 
+    def _update_queue(self, event_type: int, path: bytes, zxid: int) -> None:
+        """Tell a lock's queue of a child's creation or deletion, and wake those it unblocks."""
+        lock = parent_of(path)
+        queue = self.queues.get(lock)
+        if queue is None:  # an earlier part of a multi has emptied it
+            return
+        if event_type != DELETED:
+            queue.add([path])
+            return
+        for contender in queue.remove(path):
+            self._tell_verdict(queue.verdict_on(contender), contender, zxid)
+        if queue.is_empty:
+            del self.queues[lock]
+
+    def _tell_verdict(self, verdict: int, path: bytes, zxid: int) -> None:
+        holders = self.data.get(path, {})
+        for watcher, bits in holders.items():
+            if bits & _AWAITS_VERDICT and watcher not in self.unswept:
+                holders[watcher] = bits & ~_AWAITS_VERDICT
+                if self.gate.permits(watcher.session, path, READ):
+                    watcher.notify(encode_event(VERDICT_EVENT + verdict, path, zxid))
+
     def wake_caches(self) -> None:
         """Make each cache look at its hold, since new grants may have given it another lock."""
         for watcher in [each for each in self._held if each not in self.unswept]:
@@ -313,6 +346,8 @@ class ClientWatches(Watches):
         A client that routes takes its persistent watches along. Any other loses its connection too,
         since such a watch would stay silent for ever.
         """
+        for lock in [each for each in self.queues if not owns(each)]:
+            del self.queues[lock]
         changed = int(EventType.DATA_CHANGED)
         for path in [each for each in self.data if is_within(each, top) and not owns(each)]:
             holders = self._take(self.data, path, in_data=True)

@@ -22,6 +22,7 @@ class RecordingWatches(Watches):
         self.data = {}
         self.children = {}
         self.recursive = {}
+        self.queues = {}
         self.told = []
         self.acls = []
 

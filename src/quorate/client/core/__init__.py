@@ -7,7 +7,7 @@ Read the files in this order. None imports a later one, not even for a type.
     services    session_state, watching, one_shot_watches, made_paths, access, timetable
     recipes     participant, contender, sweeper, parties, calls, cache, agenda, cluster_date, job
     session     lease_keeper, participants, effects, session
-    above it    shortcut, free_locks, draft, cuts, rotation, routing/, merging/, actors/
+    above it    shortcut, rehearsal, draft, cuts, rotation, routing/, merging/, actors/
 
 Other code reads a part's attributes, and calls its methods to change them:
 
@@ -22,7 +22,7 @@ Other code reads a part's attributes, and calls its methods to change them:
     Participants               generators, timers                     contended_path (contenders)
 
 ``SessionCore`` also configures its parts and drains their output lists; a router passes the time on
-and clears the flags addressed to it. Only ``free_locks.py`` bypasses an owner.
+and clears the flags addressed to it. Only ``rehearsal.py`` bypasses an owner.
 
 A session (``Phase``). Callers see CONNECTED only in READY, once logins and limits are confirmed:
 

@@ -98,6 +98,8 @@ class _Contender(ContenderCore):
         next_lock: the lock for the next contender; if that is another, this one has left.
     """
 
+    asks_node = False  # caches and writers must see each other in the listing
+
     def __init__(
         self, wire_path: bytes, lock: str, note: bytes, enter: Enter, *, shared: bool
     ) -> None:
@@ -273,7 +275,7 @@ class Reader(_Contender):
         super()._set_stage(stage)
         _wake(self._cache)
 
-    def _listing_for_create(self) -> requests.Request[list[str]]:
+    def _read_behind_create(self) -> requests.Request[list[str]]:
         return requests.children(*self._at())
 
     def _wait_for_one_of(self, places: list[Place]) -> Steps[None]:

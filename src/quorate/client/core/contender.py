@@ -5,7 +5,12 @@ so "few enough are ahead" stays true once it was read, from however stale a node
 exists" does not stay true; the lease (``lease.py``) and a watch cover that. Where ZooKeeper's
 sequence counter has overflowed, the zxids of the creates take the place of the numbers.
 
-A free lock takes one round trip: the listing goes out with the create, and its watch on the
+A quorate node says whether few enough are ahead, and sends an event once they are
+(``protocol/lock_grants.py``). The question goes out with the create, so a lock takes one round trip
+however long its queue is.
+
+ZooKeeper and earlier releases cannot say that, nor can a node if the queue is irregular. Then the
+contender lists the queue. The first listing goes out with the create, and its watch on the
 children covers the contender's own znode until they first change. A waiter needs no request when
 its turn comes: it lists again when the last but one ahead of it leaves, and then knows whose
 deletions it waits for. Only a delay marker can appear ahead of it after a listing: a persistent
@@ -13,7 +18,7 @@ znode that a holder with ``delay_ms`` creates, and that stays if its hold is los
 
 Invariants:
     * a contender holds at most once, and a lost hold never comes back
-    * it holds only after a listing that shows its own znode, with a watch that covers that znode
+    * it holds only after a grant or listing that shows its own znode, with a watch on that znode
     * it holds without listing again only if each contender that it saw leave could leave no marker
     * it holds only while the lease lasts, in the session that owns its znode
     * a hold that ends while its work runs keeps its znode until the work ends, or for one lease
@@ -51,10 +56,11 @@ from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import Overloaded, QuorateError
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol.groups import Presence
+from quorate.protocol.lock_grants import BLOCKED, GRANTED, NO_RULING, UNDECIDED, Ruling
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place
 
-Changes: TypeAlias = list[tuple[object, str, object]]
-"""Arguments of ``setattr``, which the blocking client applies in one uninterruptible step."""
+Changes: TypeAlias = dict[str, object]
+"""New values of attributes, which the blocking client applies in one uninterruptible step."""
 
 _HOLDING: Final = Stage.HOLDING
 _LEAVING: Final = Stage.LEAVING
@@ -76,9 +82,11 @@ class ContenderCore(Participant):
         work_due_ms: once the hold has ended, until when the znode waits for that work.
         was_blocked: it has seen contenders that it must wait for, or was withheld.
         was_withheld: a restored cluster has refused its znode, since an old holder may remain.
+        asks_node: False: it lists the queue even where the node could grant the lock.
     """
 
     was_withheld = False
+    asks_node = True
 
     def __init__(
         self,
@@ -100,7 +108,8 @@ class ContenderCore(Participant):
         self.worker: object = None
         self.work_due_ms = self._ended_ms = 0
         self.was_blocked = False
-        self._chosen_prefix = ""  # for the first create, if ``open_aside`` has chosen it
+        self._chosen_prefix = ""  # for the first create, if ``understudy`` has chosen it
+        self._ruling = NO_RULING  # counts only while the watch that came with it has not fired
         self._gone: set[str] = set()  # seen to be deleted since the latest listing was asked for
         self._persistent: set[str] = set()  # named like contenders, but not ephemeral
         self._delay_ends_ms: dict[str, int] = {}  # by marker, on this client's clock alone
@@ -189,6 +198,15 @@ class ContenderCore(Participant):
             self._gone.add(name)
         super().on_event(kind, name)
 
+    def on_ruling(self, ruling: Ruling) -> None:
+        if self.owns(ruling.name):
+            self._ruling = ruling
+            if ruling.name in self._watches:
+                self.scheduler.wake(self)
+            else:
+                self._watches[ruling.name] = None
+                self.scheduler.one_shots.add(self._at(ruling.name)[0], self, ruling.name)
+
     def _on_deleted(self) -> None:
         super()._on_deleted()
         self.lose("its znode was deleted")
@@ -214,52 +232,45 @@ class ContenderCore(Participant):
             self._set_stage(Stage.LEAVING)
 
     def _take_part(self) -> Steps[None]:
-        if not self.was_granted:
-            if not ((yield from self._wait_for_turn()) and (yield from self._confirm())):
-                return
-            self._unwatch(keep=(PARENT, self._name))
-            assert self._name and not self.lost
-            self._set_stage(Stage.HOLDING)
-        yield from self._while_it_exists()
+        if self.was_granted or (yield from self._acquire()):
+            yield from self._while_it_exists()
 
-    # ---- aside from the core (``free_locks.py``) -------------------------------------------
+    def _acquire(self) -> Steps[bool]:
+        """Begin the hold; False if it must start over or leave. No hold begins anywhere else."""
+        is_its_turn = (yield from self._wait_for_grant()) or (yield from self._wait_for_turn())
+        if not (is_its_turn and (yield from self._confirm())):
+            return False
+        self._unwatch(keep=(PARENT, self._name))
+        assert self._name and not self.lost
+        self._set_stage(_HOLDING)
+        return True
 
-    def open_aside(self) -> list[requests.Request[Any]]:
-        """Build the create and the watching listing for the fast path, without sending them."""
+    # ---- in a calling thread (``rehearsal.py``) ------------------------------------------------
+
+    def understudy(self) -> ContenderCore:
+        """A copy of this contender before its first step, which will choose the same name."""
         self._chosen_prefix = self._new_prefix()
-        listing = requests.children(self.wire_parent, self.parent)
-        requests.set_watch_flag(listing)
-        return [self._creation_of(self._chosen_prefix), listing]
+        understudy = object.__new__(ContenderCore)
+        understudy.__dict__ = self.__dict__.copy()
+        understudy._watches = {}
+        return understudy
 
-    def grant_aside(self, created: str, stat: Stat, names: list[str]) -> Changes:
-        """The attribute changes that grant the lock; empty if ``names`` has any other znode."""
-        name = created.rpartition("/")[2]
-        if names != [name]:
-            return []
-        return [
-            (self, "_prefix", self._chosen_prefix),
-            (self, "_chosen_prefix", ""),
-            (self, "_name", name),
-            (self, "_owner", stat.ephemeral_owner),
-            (self, "path", self._child_prefix + name),
-            (self, "fence", stat.czxid),
-            (self, "was_granted", True),
-            (self, "stage", _HOLDING),
-        ]
+    def first_attempt(self) -> Steps[None]:
+        """The steps of ``run`` up to the hold. They catch no error: a signal handler may raise."""
+        yield from self._create()
+        yield from self._acquire()
 
     def release_aside(self) -> tuple[requests.Request[None], Changes, Changes]:
-        """For a fast-path hold: the delete, and the attribute changes before and after it."""
-        wire_path, path = self._at(self._name)
+        """For a hold that the core does not run: the delete, and the changes before and after."""
         return (
-            requests.delete(wire_path, path, None),
-            [(self, "wants_out", True), (self, "worker", None), (self, "stage", _LEAVING)],
-            [(self, "_prefix", ""), (self, "_name", ""), (self, "stage", _OUT)],
+            requests.delete(self.wire_path, self.path, None),
+            {"wants_out": True, "worker": None, "stage": _LEAVING},
+            {"_prefix": "", "_name": "", "_watches": {}, "stage": _OUT},
         )
 
     def resume(self) -> None:
-        """Register a fast-path hold and the watch of its listing with the session."""
-        self._watches[PARENT] = None
-        self.scheduler.one_shots.add(self.wire_parent, self, PARENT)
+        """Register a hold that began in a rehearsal, and its watch, with the session."""
+        self.scheduler.one_shots.add(self.wire_path, self, self._name)
         self._set_stage(self.stage)
 
     # ---- waiting -------------------------------------------------------------------------------
@@ -271,15 +282,46 @@ class ContenderCore(Participant):
         unique = self.core.rng.randrange(UNIQUE_MAX)
         return layout.prefix_of(unique, self._label, has_delay=self.delay_ms > 0)
 
-    def _listing_for_create(self) -> requests.Request[list[str]]:
+    def _read_behind_create(self) -> requests.Request[Any]:
+        if self.asks_node and self.core.grants_locks:
+            return requests.may_hold(self.wire_parent, self.parent, self._prefix)
         listing = requests.children(*self._at())
         # Its own delay marker, or other contenders, would fire this watch needlessly.
         if not self.delay_ms and self.scheduler.contended_path != self.wire_parent:
             self._watch(PARENT, listing)
         return listing
 
+    def _wait_for_grant(self) -> Steps[bool]:
+        """Wait until the node grants the lock; False if it will not."""
+        while self._is_present and self._first_listing != [self._name]:
+            verdict = self._verdict
+            if verdict == GRANTED:
+                return True
+            if verdict == BLOCKED:
+                self.was_blocked = True
+                if self.wait:
+                    yield None
+                else:
+                    self._set_stage(_LEAVING)
+            elif not (self.asks_node and self.core.grants_locks and (yield from self._ask_node())):
+                break
+        self._ruling = NO_RULING
+        return False
+
+    @property
+    def _verdict(self) -> int:
+        verdict, name = self._ruling
+        return verdict if name == self._name and name in self._watches else UNDECIDED
+
+    def _ask_node(self) -> Steps[bool]:
+        """Ask for a ruling, which goes to ``on_ruling``; return whether the node gave one."""
+        self._first_listing = None
+        question = requests.may_hold(self.wire_parent, self.parent, self._name)
+        (ruling,) = yield from self._read([question])
+        return ruling is not None and ruling.verdict in (BLOCKED, GRANTED)
+
     def _wait_for_turn(self) -> Steps[bool]:
-        """Wait until no contender ahead blocks this one; False if it must start over or leave."""
+        """List until no contender ahead blocks this one; False if it must start over or leave."""
         ahead: list[Place] = []
         while self._is_present:
             names, self._first_listing = self._first_listing, None
@@ -441,8 +483,17 @@ class ContenderCore(Participant):
                 return
         yield from ask(requests.set_data(*at, b"", 0))
 
+    @property
+    def _has_fresh_lease(self) -> bool:
+        core = self.core
+        return core.lease.is_fresh(core.now_ms) and (
+            core.sibling is None or self.until_ms - core.now_ms > core.lease.span_ms // 2
+        )
+
     def _confirm(self) -> Steps[bool]:
         """Write any delay marker and make the lease fresh; return whether the hold may begin."""
+        if not self.delay_ms and self._has_fresh_lease:
+            return self._is_present
         lease, slow_probes, began_ms = self.core.lease, 0, self.core.now_ms
         try:
             if self.delay_ms and self._is_present:
@@ -451,11 +502,7 @@ class ContenderCore(Participant):
                 with suppress(NodeExists):  # from an attempt whose answer was lost
                     marker = requests.create(part, wire_path, path)
                     yield from ask(requests.Multi([self.guard(), marker]))
-            while (
-                self.core.sibling is None
-                and self._is_present
-                and not lease.is_fresh(self.core.now_ms)
-            ):
+            while self.core.sibling is None and self._is_present and not self._has_fresh_lease:
                 sent_ms = self.core.now_ms
                 if sent_ms < lease.useful_ms:
                     if sent_ms - began_ms > self.core.session.timeout_ms:  # too slow, as below
@@ -479,7 +526,7 @@ class ContenderCore(Participant):
         while self._is_present:
             core, sent_ms = self.core, self.core.now_ms
             lease = core.lease
-            if lease.is_fresh(sent_ms) and self.until_ms - sent_ms > lease.span_ms // 2:
+            if self._has_fresh_lease:
                 return True
             (presence,) = yield from ask(requests.claim(0, [], [self.wire_path]))
             if presence == Presence.OWN and self.core is core:

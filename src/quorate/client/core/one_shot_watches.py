@@ -15,6 +15,7 @@ from quorate.client.core.requests import Multi, Request, Submit, internal, remov
 from quorate.client.core.session_state import SessionState
 from quorate.client.core.watching import KINDS, Watching
 from quorate.client.values import EventKind
+from quorate.protocol.lock_grants import VERDICT_EVENT, Ruling
 from quorate.protocol.zookeeper import OpCode
 
 _DELETE: Final = int(OpCode.DELETE)
@@ -25,6 +26,7 @@ class Watcher(Protocol):
     """Receives the event of a one-shot watch, with the name that it gave to ``add``."""
 
     def on_watch_fired(self, kind: EventKind, name: str) -> None: ...
+    def on_ruling(self, ruling: Ruling) -> None: ...
 
 
 class OneShotWatches:
@@ -64,6 +66,9 @@ class OneShotWatches:
             self.fire(wire_path, kind)
             if kind in _CHANGE_THE_PARENT:  # a recursive watch sends no event for the parent
                 self.fire(parent_of(wire_path), EventKind.CHILDREN)
+        elif event_type >= VERDICT_EVENT:
+            for watcher, name in list(self._by_path.get(wire_path, {}).items()):
+                watcher.on_ruling(Ruling(event_type - VERDICT_EVENT, name))
 
     def fire(self, wire_path: bytes, kind: EventKind) -> None:
         """Remove the watches on one path, and pass the event to their watchers."""

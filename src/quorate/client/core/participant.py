@@ -28,6 +28,7 @@ from quorate.client.core.session_state import SessionState
 from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable, Withheld
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
+from quorate.protocol.lock_grants import Ruling
 from quorate.protocol.recipe_layout import Place, prefix_of
 
 T = TypeVar("T")
@@ -132,8 +133,8 @@ class Participant(ABC):
         self._label, self._root, self._note, self._acl = label, root, note, acl
         self._prefix = ""  # the znode's name without its number; "" if no znode can exist
         self._name = ""  # the whole name, once known
-        self._creation: list[Request[Any]] = []  # the create in flight, and its listing
-        self._first_listing: list[str] | None = None  # that listing's result, until it is used
+        self._creation: list[Request[Any]] = []  # the create in flight, and the read behind it
+        self._first_listing: list[str] | None = None  # if that was a listing; until it is used
         self._owner: int | None = None  # the session that has the znode
         self._created_date_ms = 0
         self._made_czxid = 0  # the parent's, if this participant created it as persistent
@@ -149,7 +150,7 @@ class Participant(ABC):
             except QuorateError as error:
                 yield from self._on_error(error)
             yield from self._clean_up()
-        if self._prefix:  # granted by ``free_locks.py``, and released before its first step
+        if self._prefix:  # granted in a rehearsal, and released before its first step
             yield from self._clean_up()
         if self._made_czxid:
             self.scheduler.made_paths.add(self._root, self.parent, self._made_czxid, self._acl)
@@ -189,6 +190,9 @@ class Participant(ABC):
         """Drop the fired watch on ``name`` and the Stat cached with it; call ``on_event``."""
         del self._watches[name]
         self.on_event(kind, name)
+
+    def on_ruling(self, ruling: Ruling) -> None:  # noqa: B027 - it concerns only contenders
+        """Handle a node's verdict on a contender, from a reply or from an event."""
 
     def on_event(self, kind: EventKind, name: str) -> None:
         """Handle a watch event for the child ``name`` or for ``PARENT``: wake the participant."""
@@ -268,8 +272,8 @@ class Participant(ABC):
     def _new_prefix(self) -> str:
         return prefix_of(self.core.rng.randrange(UNIQUE_MAX), self._label)
 
-    def _listing_for_create(self) -> Request[list[str]] | None:
-        """An optional listing of the parent to pipeline with the create, saving a round trip."""
+    def _read_behind_create(self) -> Request[Any] | None:
+        """An optional read to pipeline with the create, saving a round trip."""
         return None
 
     def _creation_of(self, prefix: str) -> Request[tuple[str, Stat]]:
@@ -282,14 +286,14 @@ class Participant(ABC):
         while not self._name and self.stage is not Stage.LEAVING:
             self._prefix = self._new_prefix()
             self._creation = [self._creation_of(self._prefix)]
-            if (listing := self._listing_for_create()) is not None:
-                self._creation.append(listing)
+            if (read := self._read_behind_create()) is not None:
+                self._creation.append(read)
             core, creation = self.core, self._creation[0]
             answers = yield self._creation
             self._creation = []
             answer, names = answers[0], answers[-1]
             self._first_listing = names if isinstance(names, list) else None
-            if self._first_listing is None:
+            if isinstance(names, QuorateError):
                 self._unwatch(keep=())
             if isinstance(answer, QuorateError):
                 if not isinstance(answer, OutcomeUnknown):

@@ -29,6 +29,7 @@ from quorate.client.errors import ClientClosed, Moved, NodeExists, NoNode
 from quorate.client.values import EventKind
 from quorate.errors import QuorateError
 from quorate.protocol.jute import Reader
+from quorate.protocol.lock_grants import Ruling
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import OpCode
 
@@ -218,6 +219,8 @@ class Participants:
         if run := home.runs.get(participant):
             if isinstance(answer, Moved):
                 answer = self._on_moved(participant, run, run.asked[position], answer)
+            elif type(answer) is Ruling and home is self:
+                participant.on_ruling(answer)  # now: the next frame may be an event of its watch
             run.answers[position] = answer
             run.unanswered -= 1
             if not run.unanswered:

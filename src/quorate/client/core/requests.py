@@ -33,6 +33,7 @@ from quorate.protocol.extensions import (
 )
 from quorate.protocol.groups import ANY_ZXID
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
+from quorate.protocol.lock_grants import NO_RULING, Ruling, parse_ruling
 from quorate.protocol.zookeeper import (
     ANY_VERSION,
     REPLY_HEADER,
@@ -127,6 +128,11 @@ _GET_DATA: Final = int(OpCode.GET_DATA)
 _SET_DATA: Final = int(OpCode.SET_DATA)
 _EXISTS: Final = int(OpCode.EXISTS)
 _GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
+_MAY_HOLD: Final = int(OpCode.MAY_HOLD)
+_WITHOUT_RULING: Final = {  # it was sent again to an older node; a listing may still be allowed
+    int(ErrorCode.UNIMPLEMENTED): NO_RULING,
+    int(ErrorCode.NO_AUTH): NO_RULING,
+}
 _WRITE: Final = Kind.WRITE
 _SAME_DATA: Final = Clue.SAME_DATA
 _CALLER: Final = Origin.CALLER
@@ -374,6 +380,14 @@ class WatchProbe(Request[Any]):
 def children(wire_path: bytes, path: str) -> Request[list[str]]:
     """Build a request for the sorted names of a znode's children."""
     return Request("children", path, (_GET_CHILDREN, encode_buffer(wire_path) + _NO_WATCH), _names)
+
+
+def may_hold(wire_path: bytes, path: str, name: str) -> Request[Ruling]:
+    """Ask whether the contender ``name`` may hold the lock at this path, and watch its znode."""
+    body = encode_buffer(wire_path) + encode_buffer(name.encode())
+    request = Request("lock", path, (_MAY_HOLD, body), parse_ruling)
+    request.values_of_errors = _WITHOUT_RULING
+    return request
 
 
 def set_watch_flag(read: Request[Any]) -> None:

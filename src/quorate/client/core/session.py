@@ -726,6 +726,7 @@ class SessionCore(SessionState):
         traffic = self.traffic
         self._knows_limits = not self.is_own
         if self._knows_limits:
+            self.grants_locks = False
             self._on_layout(None)
             traffic.refuse_unchanged()
         self._pending_replies = len(traffic.credentials)
@@ -756,6 +757,7 @@ class SessionCore(SessionState):
         if isinstance(granted, QuorateError):  # a node of an older release
             granted = Granted(0, self.settings.request_bytes_max, 0)
         self._on_layout(granted.layout)
+        self.grants_locks = granted.grants_locks
         if asked_ms:
             self.lease.grant_hangup_timeout(granted.hangup_timeout_ms)
         self.traffic.request_bytes_max = granted.request_bytes_max

@@ -46,6 +46,7 @@ class SessionState:
         last_failure: why the last connection failed, for error messages.
         failure: the fatal error that closed the client.
         refusal: why the nodes refuse the client, from that verdict until the next attempt.
+        grants_locks: the current or latest node does (``protocol/lock_grants.py``).
         layout: the shard map and addresses that the node has sent; None on a single cluster.
         sibling: reports to the router, which has the client's other sessions; None without one.
     """
@@ -57,7 +58,7 @@ class SessionState:
         self.session = Session(0, timeout_ms)
         self.password = self._initial_password = initial_password
         self.lease = Lease()
-        self.is_closing = False
+        self.is_closing = self.grants_locks = False
         self.last_failure = "no node has answered yet"
         self.failure: QuorateError | None = None
         self.refusal: QuorateError | None = None
@@ -65,6 +66,14 @@ class SessionState:
         self.sibling: RouterHooks | None = None
         self._heard_ms = now_ms  # when bytes last arrived
         self._work_due_ms: int | None = None  # while closing: the deadline for work under holds
+
+    def copy_at(self, now_ms: int) -> SessionState:
+        """What a contender reads of an open session, with a clock of its own (``rehearsal.py``)."""
+        state = SessionState(0, self._initial_password, self.rng, now_ms)
+        state.session, state.password, state.lease = self.session, self.password, self.lease
+        state.layout, state.sibling = self.layout, self.sibling
+        state.grants_locks = self.grants_locks
+        return state
 
     @property
     def group(self) -> int:

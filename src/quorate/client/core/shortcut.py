@@ -48,7 +48,7 @@ class Position:
         zxid: the highest zxid in any reply.
         sent_ms, heard_ms: when that request was sent, and when it was answered.
         proof: when the last successful write was sent and answered, which renews the lease.
-        holds: the locks granted by ``free_locks.py``, of which the core does not know yet.
+        holds: the locks taken in ``rehearsal.py``, of which the core does not know yet.
         until_ms: when the core must take over again, for its next ``tick`` or for those locks.
     """
 
@@ -67,7 +67,7 @@ class Shortcut:
     Attributes:
         core: the session; calling threads only read it.
         start: the core's counters when the shortcut was created.
-        has_locks: uncontended locks may take the shortcut too.
+        has_locks: locks may take the shortcut too.
     """
 
     def __init__(self, core: SessionCore) -> None:
@@ -76,7 +76,7 @@ class Shortcut:
             traffic.xid, traffic.numbering.serial, traffic.last_zxid, core.deadline_ms or 0
         )
         self.core = core
-        self.has_locks = core.has_negotiated_recipes and not (core.is_foreign or core.made_paths)
+        self.has_locks = core.has_negotiated_recipes and core.grants_locks and not core.made_paths
         self._body_bytes_max = traffic.request_bytes_max - HEADS_BYTES_MAX
         # None: the core sends the next write, to detect numbering or after an unanswered write.
         self._is_numbered = traffic.numbering.known if traffic.numbering.is_settled else None
@@ -86,7 +86,7 @@ class Shortcut:
     def encode(self, at: Position, request: Request[Any]) -> bytes:
         """Encode the request that follows position ``at``; empty if the core must send it."""
         if request.kind is _WRITE:
-            if (at.holds or self._has_one_shots) and self._may_end_a_hold(at, request):
+            if self._has_one_shots and self._may_end_a_hold(request):
                 return b""
             is_first = request.is_ephemeral and not self._has_ephemerals
             return b"" if is_first else self.encode_write(at, request)
@@ -98,12 +98,9 @@ class Shortcut:
             return b""
         return encode_request(at.xid + 1, request.opcode, request.body)
 
-    def _may_end_a_hold(self, at: Position, request: Request[Any]) -> bool:
+    def _may_end_a_hold(self, request: Request[Any]) -> bool:
         """Whether the write deletes a child of a lock in use (``Participants.before_request``)."""
-        held = [each.wire_parent for each in at.holds]
-        return any(
-            path in held or self.core.one_shots.has(path) for path in parents_of_deleted(request)
-        )
+        return any(self.core.one_shots.has(path) for path in parents_of_deleted(request))
 
     def encode_write(self, at: Position, request: Request[Any]) -> bytes:
         """Encode a write like ``encode``, without its checks for holds and ephemeral znodes."""

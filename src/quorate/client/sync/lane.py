@@ -9,7 +9,7 @@ caller's steps is a single call of a C function:
     I/O       takes a permit, makes a call and stores its result (``wires.py``). A recall stops
               further I/O by taking all permits
     commit    ``append`` to the exchange's ``commits``; the first item wins
-    change    ``any(starmap(setattr, changes))``; the first thread to run it exhausts the iterator
+    change    ``any(map(vars(x).update, [changes]))``; the first thread to run it exhausts the map
 
 A caller that loses a race, or gets anything but an ordinary reply, leaves its request to the
 client's thread and the session core. For example:
@@ -24,8 +24,8 @@ client's thread and the session core. For example:
        future.
 
 This relies on details of CPython:
-    * Signal handlers and thread switches happen between bytecodes, and a step runs no bytecode. So
-      the setters must not be Python code. Without the GIL there is no lane.
+    * Signal handlers and thread switches happen between bytecodes, and a step runs no bytecode.
+      Without the GIL there is no lane.
     * I/O does release the GIL, so a recall waits for a step that has its permit.
 
 Rejected alternatives:
@@ -39,14 +39,13 @@ Invariant: a request is completed either by its caller or by the core, never by 
 from __future__ import annotations
 
 import select
-from collections.abc import Iterator
-from itertools import starmap
+from collections.abc import Callable, Iterator
 from types import BuiltinFunctionType
 from typing import Any, Final
 
 from quorate.client.clock import now_ms
 from quorate.client.core.contender import ContenderCore
-from quorate.client.core.free_locks import Acquisition, Release
+from quorate.client.core.rehearsal import Rehearsal, after_release, may_rehearse
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Position, Shortcut
 from quorate.client.sync.loop_thread import LoopThread, WakeupSocket
@@ -55,7 +54,7 @@ from quorate.client.sync.wires import Steps, Wire
 REPLY_WAIT_MS: Final = 50
 """How long a caller waits for bytes before it leaves its request to the client's thread."""
 
-_NO_CHANGES: Final[Iterator[tuple[object, str, object]]] = iter(())
+_NO_CHANGES: Final[Iterator[None]] = iter(())
 
 
 class Exchange:
@@ -69,13 +68,15 @@ class Exchange:
         commits: only the first item counts: the session's new position if the caller has completed
             the round trip, or None if the client's thread has taken it over.
         claims: only the first item counts: the next exchange, or None if the lane was recalled.
-        before: ``setattr`` arguments that update the contender once the claim has won.
-        after: ``setattr`` arguments that update the contender once the commit has won.
+        before: updates the contender once the claim has won.
+        after: updates the contender once the commit has won.
+        wants_more: given the bytes with all replies, and the time: whether to wait for an event.
         is_io_done: the calling thread has stopped polling, and needs no wake-up.
     """
 
     __slots__ = (
         "after", "before", "claims", "commits", "data", "is_io_done", "sent_ms", "steps", "subject",
+        "wants_more",
     )  # fmt: skip
 
     def __init__(
@@ -86,6 +87,7 @@ class Exchange:
         self.steps = Steps()
         self.commits: list[Position | None] = []
         self.claims: list[Exchange | None] = []
+        self.wants_more: Callable[[bytes, int], bool] | None = None
         self.is_io_done = False
 
 
@@ -138,35 +140,40 @@ class Lane:
         return True
 
     def acquire(self, contender: ContenderCore, due_ms: int | None) -> bool | None:
-        """Try to take a free lock from the calling thread; return True if it is now held.
+        """Try to take a lock from the calling thread; return True if it is now held.
 
         False: the attempt has begun, and the client's thread continues it. None: nothing was sent.
         """
-        return self._contend(Acquisition, contender, due_ms)
-
-    def release(self, contender: ContenderCore) -> bool:
-        """Try to release a lock taken on this lane; after False, the client's thread must do it."""
-        return bool(self._contend(Release, contender, None))
-
-    def _contend(
-        self, kind: type[Acquisition | Release], contender: ContenderCore, due_ms: int | None
-    ) -> bool | None:
         last, sent_ms = self.last, now_ms()
         at = last.commits[0]
         assert at is not None
-        if kind is Release and contender not in at.holds:
+        if not may_rehearse(self.shortcut, contender, sent_ms):
             return None
-        trip = kind(self.shortcut, at, contender, sent_ms)
-        exchange = Exchange(contender, trip.data, sent_ms)
-        exchange.before = iter(trip.before)
+        rehearsal = Rehearsal(self.shortcut, at, contender, sent_ms)
+        exchange = Exchange(contender, rehearsal.data, sent_ms)
+        exchange.wants_more = rehearsal.advance
         data = self._send(last, exchange, 2, due_ms)
-        if data is None:
-            return None
-        answer = trip.decode(data, now_ms())
-        if answer is None:
+        held = rehearsal.finish(data or b"")
+        if held is None:
+            return None if data is None else False
+        exchange.after = map(contender.__dict__.update, (held[1],))
+        return self._commit(exchange, held[0])
+
+    def release(self, contender: ContenderCore) -> bool:
+        """Try to release a lock taken on this lane; after False, the client's thread must do it."""
+        last = self.last
+        at = last.commits[0]
+        assert at is not None
+        if contender not in at.holds:
             return False
-        exchange.after = iter(answer[1])
-        return self._commit(exchange, answer[0])
+        delete, before, after = contender.release_aside()
+        delete.sent_ms = now_ms()
+        exchange = Exchange(contender, self.shortcut.encode_write(at, delete), delete.sent_ms)
+        update = contender.__dict__.update
+        exchange.before, exchange.after = map(update, (before,)), map(update, (after,))
+        data = self._send(last, exchange, 2, None) or b""
+        at = after_release(self.shortcut, at, contender, delete, data, now_ms())
+        return at is not None and self._commit(exchange, at)
 
     def _send(
         self, last: Exchange, exchange: Exchange, frames: int, due_ms: int | None
@@ -182,7 +189,7 @@ class Lane:
         if last.claims[0] is not exchange:
             return None
         if exchange.before is not _NO_CHANGES:
-            any(starmap(setattr, exchange.before))
+            any(exchange.before)
         return self._transfer(exchange, frames, min(due_ms - exchange.sent_ms, REPLY_WAIT_MS))
 
     def _new_poll(self) -> select.poll:
@@ -192,10 +199,11 @@ class Lane:
         return poll
 
     def _transfer(self, exchange: Exchange, frames: int, wait_ms: int) -> bytes:
-        """Write the exchange's bytes, if any; return ``frames`` frames or more, or else nothing."""
+        """Write the exchange's bytes; return ``frames`` frames or more, or else nothing."""
         wire, steps, data, end = self.wire, exchange.steps, b"", 0
+        wants_more = exchange.wants_more
         try:
-            is_sent = not exchange.data or wire.send(steps, exchange.data)
+            is_sent = wire.send(steps, exchange.data)
             if self.loop_polls:
                 self.loop_polls = False
                 self._loop.wakeup.wake()
@@ -204,7 +212,7 @@ class Lane:
                 data += more
                 while (following := end + 4 + int.from_bytes(data[end : end + 4])) <= len(data):
                     end, frames = following, frames - 1
-                    if not frames:
+                    if frames <= 0 and not (wants_more and wants_more(data, now_ms())):
                         return data
             return b""
         finally:
@@ -216,7 +224,7 @@ class Lane:
         if exchange.commits[0] is not after:
             return False
         if exchange.after is not _NO_CHANGES:
-            any(starmap(setattr, exchange.after))
+            any(exchange.after)
         self.last = exchange
         return True
 
@@ -231,11 +239,11 @@ class Lane:
             last.claims.append(None)
             if (following := last.claims[0]) is None:
                 return at, None
-            any(starmap(setattr, following.before))
+            any(following.before)
             following.commits.append(None)
             if following.commits[0] is None:
                 return at, following
-            any(starmap(setattr, following.after))
+            any(following.after)
             last = following
 
 
