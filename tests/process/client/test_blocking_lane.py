@@ -21,7 +21,9 @@ import pytest
 
 import quorate
 from process.client.test_client_in_programs import run
+from quorate.client.address import encode_path
 from quorate.client.clock import now_ms
+from quorate.client.core import requests
 from quorate.client.sync.lane import Lane
 from quorate.client.sync.loop_thread import LoopThread
 from support.harness import PATIENCE, wait_until
@@ -29,12 +31,13 @@ from support.harness import PATIENCE, wait_until
 pytestmark = pytest.mark.process
 
 
-everywhere = pytest.mark.parametrize("place", ["relayed", "secured"], indirect=True)
+everywhere = pytest.mark.parametrize("place", ["relayed", "secured", "moved"], indirect=True)
+in_groups = pytest.mark.parametrize("place", ["moved"], indirect=True)
 
 
 @pytest.fixture
 def place(request, clusters):
-    """Has the ``hosts`` of ``server``, or of a chroot behind TLS."""
+    """Has the ``hosts`` of ``server``, or of a chroot behind TLS or in the second of two groups."""
     name = getattr(request, "param", "relayed")
     if name == "relayed":
         return request.getfixturevalue("server")
@@ -42,7 +45,9 @@ def place(request, clusters):
     root = cluster.new_root()
     with quorate.connect_sync(cluster.hosts("")) as own:
         own.create(root)
-    return SimpleNamespace(hosts=cluster.hosts(root))
+        if name == "moved":
+            own.place(root, group=2)
+    return SimpleNamespace(hosts=cluster.hosts(root), move=partial(cluster.move, root))
 
 
 @pytest.fixture
@@ -68,7 +73,7 @@ def posts(monkeypatch):
 def lent(client):
     """Wait until the next call can use the lane."""
     for _ in range(1_000):
-        lane = client._engine._lane()
+        lane = client._engine._lane(requests.exists(encode_path("/", client._root), "/"))
         if lane is not None and not lane.last.claims:
             return
         client.exists("/")
@@ -100,7 +105,7 @@ def interrupted(call, point, handler):
     return bool(reached)
 
 
-def points(client, call, handler, prepare=tuple):
+def points(client, call, handler, prepare=tuple, stride=1):
     """Interrupt a call at each instruction in turn, and yield after each attempt."""
     point = misses = 0
     while misses < 5:  # a call that finds the lane recalled is shorter
@@ -110,7 +115,7 @@ def points(client, call, handler, prepare=tuple):
         with suppress(Alarm):
             is_reached = interrupted(call, point, handler)
         yield point
-        point, misses = (point + 1, 0) if is_reached else (point, misses + 1)
+        point, misses = (point + stride, 0) if is_reached else (point, misses + 1)
     assert point > 200
 
 
@@ -189,6 +194,46 @@ def test_a_handler_may_close_at_every_instruction_of_a_write(server, client):
             break
 
 
+@in_groups
+def test_writes_to_several_groups_use_a_lane_each(client, posts):
+    """A handler may also use one while it has interrupted a call on another."""
+    for group in (1, 2):
+        client.place(client.create(f"/in-{group}"), group=group)
+    versions = {1: [], 2: []}
+
+    def write(group):
+        versions[group].append(client.set(f"/in-{group}", b"").version)
+
+    def handler():
+        write(1)
+        assert client.get("/in-1").version == len(versions[1])  # a sync recalls both lanes
+
+    posts.clear()
+    for number in range(300):
+        write(1 + number % 2)
+    assert len(posts) < 100
+    for _ in points(client, partial(write, 2), handler, stride=7):
+        pass
+    assert all(each == list(range(1, len(each) + 1)) for each in versions.values())
+
+
+@in_groups
+def test_calls_and_locks_on_the_lane_follow_their_shard(place, client):
+    """Each write happens once and is read back, and no hold is lost."""
+    lock, version = warm(client), 0
+    client.create("/moving")
+    with ThreadPoolExecutor(1) as pool:
+        moves = pool.submit(lambda: place.move() and place.move())
+        while not moves.done():
+            with lock as hold:
+                version += 1
+                assert client.set("/moving", b"").version == version
+                assert client.get("/moving").version == version
+                assert hold.is_sure
+        assert moves.result()
+    assert client.children(lock.path) == []
+
+
 def warm(client):
     """A lock whose next hold needs nothing of the client's thread."""
     lock = client.lock(client.create("/lock", sequential=True))
@@ -226,6 +271,7 @@ def test_a_hold_of_the_lane_is_lost_with_its_znode(server, client):
             hold.release()
 
 
+@everywhere
 @pytest.mark.parametrize("half", ["enter", "leave"])
 @pytest.mark.parametrize("nested", [False, True], ids=["raises", "calls"])
 def test_a_handler_may_come_at_every_instruction_of_a_lock(client, half, nested):
@@ -256,13 +302,14 @@ def test_a_handler_may_come_at_every_instruction_of_a_lock(client, half, nested)
             assert client.exists(contender.path).czxid == contender.fence
 
     def is_gone():
-        return not (client.children(lock.path) or engine.core.participants)
+        return not (client.children(lock.path) or any(core.participants for core in engine.cores))
 
-    for _ in points(client, call, handler, prepare):
+    # With TLS and groups, the tests of a write have tried each instruction that differs.
+    for _ in points(client, call, handler, prepare, stride=11 if client._root else 1):
         engine.abandon(contender)
         wait_until(is_gone, PATIENCE, "its znode to go")
         assert not contender.lost
-    assert not (engine.core.one_shots or engine.core.lease_keeper.holders)
+    assert not any(core.one_shots or core.lease_keeper.holders for core in engine.cores)
 
 
 def test_the_session_outlives_a_handler_that_does_not_return(server, monkeypatch):

@@ -230,9 +230,9 @@ class SessionCore(SessionState):
 
     @property
     def is_quiet(self) -> bool:
-        """Whether ``shortcut.py`` may be used: connected to a single cluster, and idle."""
+        """Whether ``shortcut.py`` may be used: the session is connected and idle."""
         is_ready = self._phase is _READY and self._knows_limits and not self.is_closing
-        return is_ready and self.traffic.is_quiet and self._frames.is_empty and not self.layout
+        return is_ready and self.traffic.is_quiet and self._frames.is_empty
 
     @property
     def has_negotiated_recipes(self) -> bool:

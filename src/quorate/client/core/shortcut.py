@@ -22,7 +22,8 @@ from quorate.client.core.one_shot_watches import parents_of_deleted
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import MALFORMED, XID_MAX
-from quorate.errors import QuorateError
+from quorate.client.errors import Moved
+from quorate.errors import QuorateError, UsageError
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, encode_request
 from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER
 
@@ -64,16 +65,22 @@ class Position:
 class Shortcut:
     """Encodes and decodes requests for an idle core, which must not change until ``catch_up``.
 
+    Args:
+        until_ms: with groups, when the router's next ``tick`` is due.
+
     Attributes:
         core: the session; calling threads only read it.
         start: the core's counters when the shortcut was created.
         has_locks: locks may take the shortcut too.
     """
 
-    def __init__(self, core: SessionCore) -> None:
+    def __init__(self, core: SessionCore, until_ms: int | None = None) -> None:
         traffic = core.traffic
         self.start = Position(
-            traffic.xid, traffic.numbering.serial, traffic.last_zxid, core.deadline_ms or 0
+            traffic.xid,
+            traffic.numbering.serial,
+            traffic.last_zxid,
+            until_ms or core.deadline_ms or 0,
         )
         self.core = core
         self.has_locks = core.has_negotiated_recipes and core.grants_locks and not core.made_paths
@@ -129,6 +136,8 @@ class Shortcut:
             if _is_malformed(request, code, frame):
                 return None
             raise  # the reply is valid, so a signal handler raised this
+        if error is not None and type(error) in (Moved, UsageError):
+            return None  # from a part of a transaction; a router may send it elsewhere
         after = Position(xid, at.serial, at.zxid, at.until_ms)
         after.sent_ms, after.heard_ms, after.proof, after.holds = (
             sent_ms,

@@ -118,7 +118,7 @@ class Engine(Environment):
     def call(self, request: Request[T]) -> T:
         outcome: Outcome[T] = Outcome()
         request.future = outcome
-        if lane := self._lane():
+        if lane := self._lane(request):
             try:
                 if lane.call(request):
                     return outcome.result() if outcome.done() else self._wait_for_core(outcome)
@@ -158,9 +158,11 @@ class Engine(Environment):
 
     def enter(self, participant: Participant, due_ms: int | None) -> bool:
         try:
-            lane, holds = self._lane(), None
+            lane, holds = self._lane(participant), None
             if lane is not None and isinstance(participant, ContenderCore):
                 holds = lane.acquire(participant, due_ms)
+            if holds:
+                self._note_lock()
             wait = self._driver.enter if holds is None else self._driver.wait_for_grant
             return holds or self._run(partial(wait, participant, due_ms))
         except BaseException:  # Ctrl-C may come just after the grant
@@ -169,8 +171,9 @@ class Engine(Environment):
 
     def leave(self, participant: Participant) -> None:
         try:
-            lane = self._lane()
+            lane = self._lane(participant)
             if lane and isinstance(participant, ContenderCore) and lane.release(participant):
+                self._note_lock()
                 return
             if not self.is_forked:
                 with suppress(ClientClosed):
@@ -246,8 +249,8 @@ class Engine(Environment):
 
     # ---- in the caller's thread ----------------------------------------------------------------
 
-    def _lane(self) -> Lane | None:
-        """The lane, if the calling thread may do its own I/O now; otherwise None.
+    def _lane(self, subject: Request[Any] | Participant) -> Lane | None:
+        """The lane for a request or a lock, if the calling thread may do its own I/O now.
 
         It may not while work is queued for the client's thread: its request would overtake that.
         """
@@ -256,7 +259,11 @@ class Engine(Environment):
             return None
         if self._has_replicas and self._driver.interrupted_update():
             return None
-        return None if self.is_forked else self._driver.lane
+        return None if self.is_forked else self._driver.lane or self._driver.lane_for(subject)
+
+    def _note_lock(self) -> None:
+        if (router := self._driver.router) is not None:
+            router.bypassed_locks += 1  # no thread switch comes between these bytecodes
 
     def _wait_for_core(self, outcome: Outcome[T]) -> T:
         """Wait for a request that began in this thread and that the client's thread took over.

@@ -17,7 +17,7 @@ import socket
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Container, Coroutine, Generator
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Any, Final, Generic, TypeAlias, TypeVar
@@ -271,13 +271,13 @@ class LoopThread:
             self._due = min(self._timers.values(), default=math.inf)  # it may have been cancelled
         return bool(self.posts) or self._due <= time.monotonic()
 
-    def wait(self, seconds: float = _SLEEP_SECONDS_MAX, ignored: int = -1) -> list[Call]:
+    def wait(self, seconds: float = _SLEEP_SECONDS_MAX, ignored: Container[int] = ()) -> list[Call]:
         """Poll all descriptors but ``ignored``; return the callbacks of those that are ready.
 
         The wait also ends at a wake-up, at the next timer, and after ``seconds``.
         """
         wakeup = self.wakeup.reader.fileno()
-        reading = [wakeup, *(each for each in self.readers if each != ignored)]
+        reading = [wakeup, *[each for each in self.readers if each not in ignored]]
         self._is_sleeping = True  # set before ``posts`` is read, or a wake-up could be lost
         seconds = 0 if self.posts else max(min(seconds, self._due - time.monotonic()), 0)
         readable, writable = _poll(reading, list(self.writers), seconds)

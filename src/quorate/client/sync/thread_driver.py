@@ -2,10 +2,10 @@
 
 While no request is outstanding, this thread lends the socket to calling threads (``lane.py``), and
 takes it back before it does anything else. It does not poll the socket while they use it, or every
-reply would wake it. Instead it checks at intervals whether the calls have stopped. There is no lane
-with groups, whose router must see every request.
+reply would wake it. Instead it checks at intervals whether the calls have stopped. With groups,
+each group's connection is a lane, and all are lent and taken back together (``routing/bypass.py``).
 
-Invariant: the core and the link do not change while the socket is lent.
+Invariant: the router, the cores and the links do not change while a socket is lent.
 """
 
 from __future__ import annotations
@@ -13,12 +13,15 @@ from __future__ import annotations
 import select
 import ssl
 import sys
-from typing import Final
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from quorate.client.clock import now_ms
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
+from quorate.client.core.session import SessionCore
 from quorate.client.core.shortcut import Shortcut
 from quorate.client.driver import Driver, Link, Loop, Owner
 from quorate.client.sync.lane import REPLY_WAIT_MS, Exchange, Lane
@@ -26,6 +29,11 @@ from quorate.client.sync.link import SocketLink
 from quorate.client.sync.loop_thread import Call, Cancelled, LoopThread
 from quorate.client.sync.wires import Progress
 from quorate.client.values import State
+
+if TYPE_CHECKING:
+    from quorate.client.core.routing.bypass import Bypass
+
+_Unfinished: TypeAlias = list[tuple[Lane, Exchange, Progress]]
 
 POLL_MS: Final = 10
 """How often the client's thread checks whether calling threads still use the lent socket."""
@@ -41,7 +49,7 @@ class ThreadDriver(Driver):
     """Runs the blocking client's sessions in a background thread, which also sends heartbeats.
 
     Attributes:
-        lane: lets calling threads use the socket directly; None while the socket is not lent.
+        lane: lets calling threads use a single cluster's socket; None while it is not lent.
     """
 
     CANCELLED = Cancelled
@@ -51,7 +59,8 @@ class ThreadDriver(Driver):
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(settings, tls)
         self.lane: Lane | None = None
-        self._recalled: Exchange | None = None  # its calling thread may still be in poll()
+        self._group_lanes: tuple[Bypass, dict[SessionCore | None, Lane]] | None = None
+        self._recalled: list[Exchange] = []  # their calling threads may still be in poll()
         self._recalled_ms = self._no_lane_until_ms = 0
 
     def begin_on(self, thread: LoopThread) -> None:
@@ -108,83 +117,128 @@ class ThreadDriver(Driver):
 
     # ---- the lane ------------------------------------------------------------------------------
 
+    def lane_for(self, subject: Request[Any] | Participant) -> Lane | None:
+        """With groups, the lane that a calling thread may use for a request or a lock."""
+        if (lent := self._group_lanes) is None:
+            return None
+        return lent[1].get(lent[0].core_for(subject, now_ms()))
+
     def _idle(self) -> list[Call]:
-        """Wait for the loop's next work; if possible, lend the socket to callers meanwhile."""
-        link, thread = self._links.get(self.core), self._thread
-        if not (isinstance(link, SocketLink) and (wire := link.idle_wire) and self._may_lend()):
-            return thread.wait()
-        lane = self.lane = Lane(Shortcut(self.core), wire, thread.caller_wakeup, thread)
+        """Wait for the loop's next work; if possible, lend the sockets to callers meanwhile."""
+        thread, bypass, lanes = self._thread, None, {}
+        if self.router is None:
+            if self.core.is_quiet and self._may_lend():
+                lanes = self._new_lanes([self.core])
+                self.lane = next(iter(lanes), None)
+        elif self._may_lend() and (bypass := self.router.bypass()):
+            lanes = self._new_lanes(list(bypass.cores.values()))
+            self._group_lanes = bypass, {lane.shortcut.core: lane for lane in lanes}
         try:
-            return self._monitor(lane, link)
+            return self._monitor(lanes) if lanes else thread.wait()
         finally:
-            self.lane = None
-            self._recall(lane, link)
+            self.lane = self._group_lanes = None
+            if lanes:
+                self._recall(lanes, bypass)
 
     def _may_lend(self) -> bool:
-        if self._thread.posts or not self.core.is_quiet or now_ms() < self._no_lane_until_ms:
+        if self._thread.posts or now_ms() < self._no_lane_until_ms:
             return False
-        if self._recalled is not None:
-            if not self._recalled.is_io_done and now_ms() < self._recalled_ms + REPLY_WAIT_MS:
-                return False  # that thread has yet to see the wake-up, so do not drain it
-            self._recalled = None
+        if self._recalled:
+            are_done = all(each.is_io_done for each in self._recalled)
+            if not are_done and now_ms() < self._recalled_ms + REPLY_WAIT_MS:
+                return False  # a thread has yet to see the wake-up, so do not drain it
+            self._recalled.clear()
             self._thread.caller_wakeup.drain()
         return True
 
-    def _monitor(self, lane: Lane, link: SocketLink) -> list[Call]:
-        """Wait while callers use the socket, until the loop has work or the calls stop or stall."""
-        thread, seen = self._thread, lane.last
-        expects_events = self.core.watching or self.core.participants
+    def _new_lanes(self, cores: list[SessionCore]) -> dict[Lane, SocketLink]:
+        thread, until_ms, lanes = self._thread, self.front.deadline_ms, {}
+        for core in cores:
+            link = self._links.get(core)
+            if isinstance(link, SocketLink) and (wire := link.idle_wire):
+                lanes[Lane(Shortcut(core, until_ms), wire, thread.caller_wakeup, thread)] = link
+        return lanes
+
+    def _monitor(self, lanes: dict[Lane, SocketLink]) -> list[Call]:
+        """Wait while callers use the lanes, until the loop has work or the calls stop or stall."""
+        thread, reads = self._thread, {link.read for link in lanes.values()}
+        seen = {lane: lane.last for lane in lanes}
+        expects_events = any(core.watching or core.participants for core in self.cores)
         poll_seconds = (FAST_POLL_MS if expects_events else POLL_MS) / 1000
         while True:
-            loop_polls = lane.loop_polls
-            ready = thread.wait() if loop_polls else thread.wait(poll_seconds, link.descriptor)
-            if thread.has_work or (self.actors and any(each != link.read for each in ready)):
+            in_use = [lane.wire.descriptor for lane in lanes if not lane.loop_polls]
+            ready = thread.wait(poll_seconds, in_use) if in_use else thread.wait()
+            if thread.has_work or not reads.issuperset(ready):
                 return ready
-            last = lane.last
-            if last.claims:
-                current = last.claims[0]
-                if current is not None and now_ms() >= current.sent_ms + 2 * REPLY_WAIT_MS:
-                    return ready  # the calling thread has stalled during its round trip
-            elif last is seen:
-                if ready or not loop_polls:
+            have_stopped = bool(in_use)
+            for lane, link in lanes.items():
+                last = lane.last
+                if last.claims or last is not seen[lane]:
+                    current = last.claims[0] if last.claims else None
+                    if current is not None and now_ms() >= current.sent_ms + 2 * REPLY_WAIT_MS:
+                        return ready  # the calling thread has stalled during its round trip
+                    lane.loop_polls = have_stopped = False
+                    seen[lane] = last
+                elif link.read in ready or ((at := last.commits[0]) and at.holds):
                     return ready
-                continue
-            lane.loop_polls, seen = False, last
+                elif link.descriptor in in_use:
+                    lane.loop_polls = True
+            if have_stopped:
+                return ready
 
-    def _recall(self, lane: Lane, link: SocketLink) -> None:
-        """Take the socket back, and update the core with what the callers have done on it."""
-        at, exchange = lane.recall()
-        lane.shortcut.catch_up(at)
-        if at is lane.shortcut.start and exchange is None:
+    def _recall(self, lanes: dict[Lane, SocketLink], bypass: Bypass | None) -> None:
+        """Take the sockets back, and update the cores with what the callers have done on them."""
+        used, unfinished = {}, _Unfinished()
+        for lane in lanes:
+            at, exchange = lane.recall()
+            if exchange is not None:
+                unfinished.append((lane, exchange, self._stop(lane, exchange)))
+            if exchange is not None or at is not lane.shortcut.start:
+                used[lane] = at
+        if not used:
             return
-        if exchange is not None:
-            self._take_over(exchange, lane.wire.take_over(exchange.steps), link)
-        elif at.holds:
-            self._turn()
-        link.read()
-
-    def _take_over(self, exchange: Exchange, progress: Progress, link: SocketLink) -> None:
-        """Replay a caller's unfinished round trip into the core, without sending any byte twice."""
-        link.resume_writing(progress)
-        if not exchange.is_io_done:
-            self._recalled, self._recalled_ms = exchange, now_ms()
-            self._thread.caller_wakeup.wake()
-            if self._thread.posts:
-                self._no_lane_until_ms = self._recalled_ms + CONTENTION_PAUSE_MS
-        subject = exchange.subject
-        assert subject is not None
-        is_sent = bool(progress.written) or progress.error is not None
-        sent_ms = exchange.sent_ms if is_sent else now_ms()
-        if isinstance(subject, Request):
-            self.core.submit(subject, sent_ms)
-        elif subject.wants_out:
-            self.core.leave(subject, sent_ms)
+        for lane, at in used.items():
+            lane.shortcut.catch_up(at)
+        if bypass is None:
+            self._replay(unfinished)
         else:
-            self.core.enter(subject, sent_ms)
-        if is_sent:
+            bypass.end(partial(self._replay, unfinished))
+        for lane, _, progress in unfinished:
+            lanes[lane].resume_writing(progress)
+        if not unfinished or any(progress.is_sent for _, _, progress in unfinished):
             self._turn()
         else:  # send later, since a cancellation by the caller may be waiting in ``posts``
             self._thread.posts.append(self._turn)
-        link.resume_reading(progress)
-        if isinstance(subject, Request) and subject.due_ms is not None and not subject.is_settled:
-            self._set_deadline(subject, subject.due_ms)
+        for lane, exchange, progress in unfinished:
+            lanes[lane].resume_reading(progress)
+            request = exchange.subject
+            if isinstance(request, Request) and request.due_ms and not request.is_settled:
+                self._set_deadline(request, request.due_ms)
+        for lane in used:
+            lanes[lane].read()
+
+    def _stop(self, lane: Lane, exchange: Exchange) -> Progress:
+        progress = lane.wire.take_over(exchange.steps)
+        if not exchange.is_io_done:
+            self._recalled.append(exchange)
+            self._recalled_ms = now_ms()
+            self._thread.caller_wakeup.wake()
+            if self._thread.posts:
+                self._no_lane_until_ms = self._recalled_ms + CONTENTION_PAUSE_MS
+        return progress
+
+    def _replay(self, unfinished: _Unfinished) -> None:
+        """Submit the callers' unfinished round trips, each as of the time when it was sent."""
+        for lane, exchange, progress in unfinished:
+            subject, core = exchange.subject, lane.shortcut.core
+            assert subject is not None
+            sent_ms = exchange.sent_ms if progress.is_sent else now_ms()
+            if isinstance(subject, Request):
+                self.front.submit(subject, sent_ms)
+            elif subject.wants_out:
+                self.front.leave(subject, sent_ms)
+            else:
+                self.front.enter(subject, sent_ms)
+            if progress.is_sent:  # before a router can fail it as unsent, or put another ahead
+                core.participants.advance()
+                core.traffic.pump(sent_ms)

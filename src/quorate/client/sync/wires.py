@@ -116,6 +116,11 @@ class Progress(NamedTuple):
     chunks: list[bytes]
     error: OSError | None
 
+    @property
+    def is_sent(self) -> bool:
+        """Whether it is too late to hold the request back."""
+        return bool(self.written) or self.error is not None
+
 
 class Wire:
     """A non-blocking socket without TLS."""

@@ -38,6 +38,7 @@ BACKOFF_MS_MAX: Final = 1_000
 
 _SYNC: Final = int(OpCode.SYNC)
 _ADD_WATCH: Final = int(OpCode.ADD_WATCH)
+_RESHARD: Final = int(OpCode.RESHARD)
 _EPHEMERALS: Final = int(OpCode.GET_EPHEMERALS)
 _PATHLESS: Final = frozenset(
     map(int, (OpCode.AUTH, OpCode.WHO_AM_I, OpCode.PENDING, OpCode.MOVES, OpCode.CUT))
@@ -135,19 +136,32 @@ class Dispatch:
     def _target_of(self, request: Request[Any]) -> int:
         return owner_of(self._sessions.shards, request) or self._sessions.entry_group
 
-    def _send(self, request: Request[Any], call: _Call) -> None:
-        sessions, deadline_ms = self._sessions, request.deadline_ms
-        shards, body = sessions.shards, request.body
-        call.version = shards.version
+    def plain_group_of(self, request: Request[Any]) -> int:
+        """The group that gets a request as it is; otherwise ``OWN_GROUP``. Any thread may ask."""
+        if request.opcode in _SPECIAL or request.opcode == _RESHARD:
+            return OWN_GROUP
+        group = self._route(request)
+        if isinstance(group, int):
+            return group
+        group.close()  # a finalizer would swallow the exception of a signal handler
+        return OWN_GROUP
+
+    def _route(self, request: Request[Any]) -> int | Procedure[Any]:
+        """The group that can answer a request, or else a procedure that has not begun."""
+        shards, body = self._sessions.shards, request.body
         if (
             request.opcode in _FREQUENT
             and (path := body[4 : 4 + _unpack_size(body)[0]]) not in shards.spread
         ):
-            group = shards.owner_of(path)
-        elif (procedure := self._procedures.of(request)) is None:
-            group = owner_of(shards, request)
-        else:
-            self._runner.start(procedure, request)
+            return shards.owner_of(path)
+        return self._procedures.of(request) or owner_of(shards, request)
+
+    def _send(self, request: Request[Any], call: _Call) -> None:
+        sessions, deadline_ms = self._sessions, request.deadline_ms
+        call.version = sessions.shards.version
+        group = self._route(request)
+        if not isinstance(group, int):
+            self._runner.start(group, request)
             return
         core = call.core = sessions.main(group)
         core.submit(request, sessions.now_ms)
@@ -290,6 +304,15 @@ class Dispatch:
                 else:
                     del self.deferred[request]
                     self._send(request, call)
+
+    def note_ephemerals(self, core: SessionCore) -> None:
+        """Bring ``sessions_with_ephemerals`` up to date with a session."""
+        owners = self.sessions_with_ephemerals
+        if core.lease_keeper.holders or core.traffic.has_ephemerals:
+            if core not in owners:
+                self.sessions_with_ephemerals = (*owners, core)
+        elif core in owners:
+            self.sessions_with_ephemerals = tuple([each for each in owners if each is not core])
 
     def on_moved(self, old: SessionCore, new: SessionCore) -> None:
         """Make pending writes that rely on ephemerals in ``old`` also rely on session ``new``."""

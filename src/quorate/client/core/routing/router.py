@@ -21,6 +21,7 @@ from quorate.client.core.effects import Effects
 from quorate.client.core.host_selector import Rng
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Origin, Request, add_watch
+from quorate.client.core.routing.bypass import Bypass
 from quorate.client.core.routing.claims import Claims
 from quorate.client.core.routing.dispatch import Dispatch
 from quorate.client.core.routing.procedure import Procedure, Role
@@ -51,6 +52,7 @@ class Router:
         cores: all sessions, the entry first. None is ever removed.
         failure: the fatal error that closed the client.
         is_closing: the client is closed or about to be.
+        bypassed_locks: calling threads count here the locks that they take or release themselves.
     """
 
     def __init__(self, entry: SessionCore, now_ms: int) -> None:
@@ -58,6 +60,7 @@ class Router:
         self.rng: Rng = entry.rng
         self.failure: QuorateError | None = None
         self.is_closing = False
+        self.bypassed_locks = 0
         sessions = self._sessions = Sessions(entry, entry.layout, now_ms)
         self.cores = sessions.cores
         self._runner = ProcedureRunner(sessions)
@@ -73,7 +76,7 @@ class Router:
         """Take over the watches, recipes and requests that the first session already has."""
         entry = self.entry
         self._sessions.follow_map(self.shards)
-        self._note_ephemerals(entry)
+        self._dispatch.note_ephemerals(entry)
         for inbox in list(entry.watching):
             entry.watching.remove(inbox)
             inbox.is_over = False
@@ -147,7 +150,7 @@ class Router:
     @property
     def milestones(self) -> int:
         """A counter that rises when local copies must be reread, as watch events may lag."""
-        return self._sessions.milestones
+        return self._sessions.milestones + self.bypassed_locks
 
     @property
     def request_bytes_max(self) -> int:
@@ -262,6 +265,13 @@ class Router:
         """Mark a session as changed, so that the next ``take`` collects its effects."""
         self._sessions.touched[core] = None
 
+    def bypass(self) -> Bypass | None:
+        """Let blocking callers use the sessions directly until ``deadline_ms``; None if busy."""
+        sessions = self._sessions
+        if self._dispatch or self._dispatch.needs_release or self.is_closing:
+            return None
+        return None if sessions.touched or sessions.claims else Bypass(sessions, self._dispatch)
+
     def tick(self, now_ms: int) -> None:
         """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
         self._sessions.now_ms = now_ms
@@ -328,7 +338,7 @@ class Router:
             or core.traffic.has_ephemerals
             or self._dispatch.sessions_with_ephemerals
         ):
-            self._note_ephemerals(core)
+            self._dispatch.note_ephemerals(core)
         if core.participants.is_misplaced or core.participants.wants_claim:
             self._claims.check_session(core)
         if changed:
@@ -363,16 +373,6 @@ class Router:
         """Report the state LOST: moved ephemeral znodes expired before ``core`` claimed them."""
         self._sessions.by_core[core].report_loss()
         self._states += (State.LOST, self._sessions.state)
-
-    def _note_ephemerals(self, core: SessionCore) -> None:
-        owners = self._dispatch.sessions_with_ephemerals
-        if core.lease_keeper.holders or core.traffic.has_ephemerals:
-            if core not in owners:
-                self._dispatch.sessions_with_ephemerals = (*owners, core)
-        elif core in owners:
-            self._dispatch.sessions_with_ephemerals = tuple(
-                [each for each in owners if each is not core]
-            )
 
     def _fail_unguarded_writes(self) -> None:
         """Check leases, and fail unsent writes that relied on a lost lock or session.

@@ -163,6 +163,11 @@ class Sibling:
             self._declaring = session_id
             self._core.traffic.send(internal(claim(0, [], []), self._on_declared))
 
+    @property
+    def has_declared(self) -> bool:
+        """Whether ``before_ephemeral`` has done its work for this session."""
+        return self._core.session.id == self._declared
+
     def _on_declared(self, answer: bytes | QuorateError) -> None:
         self._declared = 0 if isinstance(answer, QuorateError) else self._declaring
         self._declaring = 0
@@ -263,11 +268,15 @@ class Sibling:
         received = frames.receive(chunk)
         for frame in received:
             if frame[4:8] != _PING_XID:
-                self._own_receipts += 1
-                self._siblings.receipts += 1
-                self._siblings.milestones += self.role is Role.COMMIT
+                self.note_receipt()
                 break
         return received
+
+    def note_receipt(self) -> None:
+        """Make the other sessions sync before they read."""
+        self._own_receipts += 1
+        self._siblings.receipts += 1
+        self._siblings.milestones += self.role is Role.COMMIT
 
     def needs_sync(self) -> bool:
         """Whether another session has received a reply or event since this one's last sync."""
