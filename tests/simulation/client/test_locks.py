@@ -5,6 +5,7 @@ import logging
 
 import pytest
 
+from quorate.client.core import requests
 from support.virtual_time import in_virtual_time, until
 
 
@@ -65,3 +66,31 @@ async def test_a_jump_of_the_date_shortens_no_lock_delay(cluster, ann, bob):
         while not await bob.lock("/l").try_acquire():
             await asyncio.sleep(0.1)
         assert 40 <= asyncio.get_running_loop().time() - began < 40.5
+
+
+@pytest.mark.parametrize("event", ["none", "reconnection", "move"])
+@in_virtual_time(groups=2)
+async def test_waiters_take_their_turns_without_a_listing(cluster, ann, bob, event, monkeypatch):
+    """They keep their order, and the node keeps nothing of the queue afterwards."""
+    fences = []
+
+    async def wait():
+        async with bob.lock("/app/l") as hold:
+            fences.append(hold.fence)
+
+    first = await ann.lock("/app/l").acquire()
+    await bob.place("/app", group=1)
+    listings, children = [], requests.children
+    monkeypatch.setattr(requests, "children", lambda *at: listings.append(at) or children(*at))
+    waiters = asyncio.gather(*(wait() for _ in range(20)))
+    await asyncio.sleep(1)
+    if event == "move":
+        await ann.place("/app", group=2)
+    elif event == "reconnection":
+        cluster.disconnect(bob)
+    await asyncio.sleep(1)
+    assert not fences
+    await first.release()
+    await waiters
+    assert (fences, listings) == (sorted(fences), [])
+    assert not any(cluster.tree(group).watches.queues for group in (1, 2))

@@ -303,7 +303,7 @@ class ContenderCore(Participant):
                     yield None
                 else:
                     self._set_stage(_LEAVING)
-            elif not (self.asks_node and self.core.grants_locks and (yield from self._ask_node())):
+            elif not (yield from self._ask_node()):
                 break
         self._ruling = NO_RULING
         return False
@@ -315,6 +315,9 @@ class ContenderCore(Participant):
 
     def _ask_node(self) -> Steps[bool]:
         """Ask for a ruling, which goes to ``on_ruling``; return whether the node gave one."""
+        # After a move, the session in the new group may not have met its node yet.
+        if not (self.asks_node and (self.core.grants_locks or self._has_moved)):
+            return False
         self._first_listing = None
         question = requests.may_hold(self.wire_parent, self.parent, self._name)
         (ruling,) = yield from self._read([question])

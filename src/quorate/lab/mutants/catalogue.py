@@ -31,6 +31,7 @@ _MODULES = (
     "member_requests",
     "start_up",
     "locks",
+    "lock_grants",
     "jobs",
     "caches",
     "restores",
