@@ -209,6 +209,15 @@ class Marks(NamedTuple):
     marks: tuple[tuple[int, Mark], ...]
 
 
+class DeferCommits(NamedTuple):
+    """From now on, these followers learn of commits only with entries and heartbeats.
+
+    It holds until the next such event or the end of the leadership. Only for Raft.
+    """
+
+    nodes: tuple[int, ...]
+
+
 class SnapshotSaved(NamedTuple):
     """Our own snapshot at ``meta.index`` is durable; the log before it may be compacted.
 
@@ -259,6 +268,7 @@ Event: TypeAlias = (
     | ChangeMembership
     | DiskSpace
     | Marks
+    | DeferCommits
     | SnapshotSaved
     | SnapshotRead
     | LogRead

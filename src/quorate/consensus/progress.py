@@ -68,6 +68,7 @@ class Progress:
         "snapshot_sent_ms",
         "state",
         "term_query",
+        "wants_commits",
     )
 
     def __init__(self, node_id: int, next_index: int) -> None:
@@ -85,6 +86,7 @@ class Progress:
         self.term_query = (0, 0)  # its nonce, and the round that all voters must answer
         self.asked_round = 0  # the latest round that it answered with such a query
         self.sent_commit = 0  # the highest commit index we told it
+        self.wants_commits = True  # at once, by a message of their own if need be
         self.snapshot: SnapshotMeta | None = None
         self.snapshot_end = (0, 0)  # index and epoch of the last snapshot that was sent
         self.snapshot_offset = 0

@@ -32,6 +32,7 @@ from quorate.consensus.engine import (
     NO_LEADER,
     ChangeMembership,
     Clock,
+    DeferCommits,
     Denial,
     DiskSpace,
     Effects,
@@ -171,7 +172,7 @@ class Replica(Replicated):
         self._out = new_turn()
         self.is_reverted = False
         self._marks = MarkWriter(node_id, era_of(incarnation))
-        self._has_marks = engine.statistics().engine == "raft"
+        self._is_raft = engine.statistics().engine == "raft"
         self._use_marks(last_marks_note(entries))
 
     # ---- start ---------------------------------------------------------------------------------
@@ -234,6 +235,11 @@ class Replica(Replicated):
     def hurry(self) -> None:
         """Propose what is submitted without the delay of group commit."""
         self._proposer.delay.hurry()
+
+    def set_onlookers(self, nodes: list[int]) -> None:
+        """Name the followers that need no message just to learn of a commit."""
+        if self._is_raft:
+            self.engine.step(DeferCommits(tuple(nodes)))
 
     def read_barrier(self, token: Hashable) -> None:
         """Ask for a read barrier; ``Turn.released`` says when to read.
@@ -524,13 +530,13 @@ class Replica(Replicated):
         self._marks.due_ms = self._now_ms + MARK_EVERY_MS
         state = self.log_state
         may_propose = self._takes_batches and self.engine.is_established()
-        if may_propose and self._has_marks and state.level >= LEVEL_WITH_MARKS:
+        if may_propose and self._is_raft and state.level >= LEVEL_WITH_MARKS:
             note = self._marks.note(self.engine.statistics(), state.marks, self.applied_index)
             if note:
                 self.engine.step(Propose(self._proposer.note(self.timekeeper.clock.time_ms, note)))
 
     def _use_marks(self, note: bytes) -> None:
-        if self._has_marks and (marks := decode_marks(note, self._marks.era)):
+        if self._is_raft and (marks := decode_marks(note, self._marks.era)):
             self.engine.step(Marks(tuple(marks.items())))
 
     def _on_denial(self, denial: Denial, turn: Turn) -> None:

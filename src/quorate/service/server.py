@@ -63,6 +63,7 @@ from quorate.service.controls import (
 from quorate.service.counters import ChangedTimeout, ClosedConnection
 from quorate.service.data_cap import NO_CAP
 from quorate.service.object_upkeep import NOTICES, ObjectUpkeep
+from quorate.service.onlookers import Onlookers
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.relay import RELAYED
@@ -83,6 +84,7 @@ from quorate.tree.group import reconciling
 from quorate.tree.group.backup import Armed
 from quorate.tree.quotas import Excess
 
+_FORWARD: Final = int(Channel.FORWARD)
 _NOTICE: Final = int(Channel.NOTICE)
 
 
@@ -230,6 +232,7 @@ class CoordinationServer:
             restore_wait=RestoreWait(gap, now_ms),
             entries=recovered.entries,
         )
+        self._onlookers = Onlookers(self.replica, self.service.tree)
         self.service.handshakes.is_skipped = self._is_skipped
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
@@ -266,6 +269,7 @@ class CoordinationServer:
         if self._is_disk_full:
             self._update_serving()
         self.service.tick(now_ms)
+        self._onlookers.tick(now_ms)
         if self._are_members_due:
             self._publish_members()
         if self._objects is not None and not self._awaits_founding():
@@ -441,6 +445,8 @@ class CoordinationServer:
         Raises:
             RemoteProtocolError: malformed; close that peer's connection.
         """
+        if channel == _FORWARD:
+            self._onlookers.forwarded(peer, self._now_ms)
         if channel != _NOTICE:
             self.replica.peer_received(peer, channel, payload)
         elif not is_for_timekeeper(payload):

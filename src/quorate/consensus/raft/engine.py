@@ -25,6 +25,7 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     ChangeMembership,
     Clock,
+    DeferCommits,
     DiskSpace,
     Draw,
     Effects,
@@ -379,6 +380,7 @@ _ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
     ChangeMembership: _on_change_membership,
     DiskSpace: _on_disk_space,
     Marks: forgetting.on_marks,
+    DeferCommits: sending.on_defer_commits,
     SnapshotSaved: _on_snapshot_saved,
     SnapshotRead: _on_snapshot_read,
     LogRead: _on_log_read,

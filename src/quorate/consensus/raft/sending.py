@@ -7,12 +7,12 @@ timer while messages are answered: every acknowledgement leads to ``flush`` in t
 sends until the member has everything or its window is full. Timers only repair loss.
 
 Cost sketch: one proposal = one Append per member, one acknowledgement each, one commit notice each
-(none if the next proposal is already there to carry it).
+(none if the next proposal is already there to carry it, or after ``DeferCommits``).
 """
 
 from __future__ import annotations
 
-from quorate.consensus.engine import NO_LEADER, LogRead
+from quorate.consensus.engine import NO_LEADER, DeferCommits, LogRead
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress
 from quorate.consensus.raft import forgetting, log_paging, reads, snapshots, transfer
@@ -98,7 +98,7 @@ def flush(state: RaftState, leading: LeaderState) -> None:
             transfer.resign(state, leading)
         return
     for peer in leading.peers:
-        if peer.sent_commit < commit and peer.state is REPLICATE:
+        if peer.sent_commit < commit and peer.state is REPLICATE and peer.wants_commits:
             peer.sent_commit = commit
             out.append((peer.node_id, Heartbeat(state.term, commit, 0)))
 
@@ -109,9 +109,16 @@ def is_quiet(state: RaftState, leading: LeaderState) -> bool:
         return False
     last, commit = state.log.last_index, state.commit_index
     return not any(
-        peer.state is not REPLICATE or peer.next_index <= last or peer.sent_commit < commit
+        peer.state is not REPLICATE or peer.next_index <= last or (peer.sent_commit < commit and peer.wants_commits)
         for peer in leading.peers
     )
+
+
+def on_defer_commits(state: RaftState, event: DeferCommits) -> None:
+    """Note who gets no commit notices; ``flush`` sends the others what they have missed."""
+    if state.leading is not None:
+        for peer in state.leading.peers:
+            peer.wants_commits = peer.node_id not in event.nodes
 
 
 def replicate(state: RaftState, leading: LeaderState, peer: Progress) -> None:
