@@ -9,24 +9,27 @@ freed by reference counting. So:
     while serving     young objects are collected often; survivors of a few collections are frozen
 
 A collection then visits a few times ``LOT`` objects, whatever the tree's size. The cost: a
-frozen cycle is never freed. Cycles either die young (exceptions and their frames) or are broken
-explicitly (connections: ``tests/unit/node/test_memory.py``). For those of replicated classes there
-is ``classes/cycles.py``.
+frozen cycle is never freed. Freezing waits for the end of the loop's callback, which spares the
+cycles that libraries make within a call. All that live longer must be broken explicitly;
+``tests/process/operation/test_churn.py`` looks for them. For those of replicated classes there is
+``classes/cycles.py``.
 
 Higher thresholds alone would make full collections rarer, but no shorter.
 
 The pages of the tree (``tree/page.py``) come from the C library, and glibc returns only the top of
-its heap unless it is asked for the rest. A node asks when the size of its tree has changed, and
-when it comes to rest after many writes.
+its heap unless it is asked for the rest. A node asks when its tree or its connections have
+changed in size, and when it comes to rest after many writes.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
+from asyncio import selector_events
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final
+from functools import cache
+from typing import Any, Final
 
 LOT: Final = 5_000
 """Net allocations between collections of the youngest generation, which take about 0.5 ms."""
@@ -46,6 +49,9 @@ TRIM_SHARE: Final = 16
 TRIM_WRITES_MIN: Final = 50_000
 """After so many writes, a node at rest returns what their entries and snapshots have used."""
 
+CONNECTION_BYTES: Final = 32 << 10
+"""What a connection counts towards that size: about what OpenSSL allocates for it."""
+
 _conditions: list[Callable[[], bool]] = []
 
 
@@ -56,6 +62,7 @@ def begin_loading() -> None:
 
 def begin_serving() -> None:
     """Freeze existing objects and start collecting new ones."""
+    _untie_transports()
     gc.freeze()
     gc.set_threshold(LOT, LOTS, 1)
     if _freeze_survivors not in gc.callbacks:
@@ -131,4 +138,26 @@ def trim() -> None:
 
 def _freeze_survivors(phase: str, info: dict[str, int]) -> None:
     if phase == "stop" and info["generation"] > 0 and all(each() for each in _conditions):
+        # A callback that lasts until a second such collection is building something large.
+        if info["generation"] == 1 and gc.get_count()[2] == 1:
+            with suppress(RuntimeError):  # this thread has no loop
+                asyncio.get_running_loop().call_soon_threadsafe(gc.collect)
+                return
         gc.freeze()
+
+
+@cache
+def _untie_transports() -> None:
+    """Have asyncio's transports drop their own bound methods when the connection is lost.
+
+    Without uvloop, every connection would leave a cycle; so would those of a supervisor.
+    """
+    kind: Any = getattr(selector_events, "_SelectorSocketTransport", None)
+    if (original := getattr(kind, "_call_connection_lost", None)) is None:
+        return
+
+    def call_connection_lost(transport: object, *given: object) -> None:
+        original(transport, *given)
+        vars(transport).update(_read_ready_cb=None, _write_ready=None)
+
+    kind._call_connection_lost = call_connection_lost  # noqa: SLF001 - there is no public hook

@@ -117,6 +117,7 @@ class ProcessOwner:
                 exit_codes.quit_at_once()
             node.stop(name)
 
+        service = node.server.service
         memory.begin_serving()
         # Not the loop's handler: closing the loop would restore the default, which kills us.
         signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(node.reload))
@@ -127,8 +128,11 @@ class ProcessOwner:
                 _handling_stop(signalled),
                 _guarding_calls(node),
                 memory.giving_back(
-                    lambda: node.server.service.tree.state.size_bytes,
-                    lambda: node.server.service.tree.zxid,
+                    lambda: (
+                        service.tree.state.size_bytes
+                        + memory.CONNECTION_BYTES * len(service.connections.clients)
+                    ),
+                    lambda: service.tree.zxid,
                     lambda: node.is_saving,
                 ),
             ):

@@ -75,6 +75,22 @@ def test_young_cycles_are_still_collected() -> None:
     assert len(freed) > 2 * LOT
 
 
+def test_a_cycle_that_ends_with_its_callback_is_not_frozen() -> None:
+    """Though it survives a collection, as those of ``json`` do; other survivors are frozen."""
+
+    async def story() -> None:
+        begin_serving()
+        one, kept = asyncio.Event(), Thing()
+        one.itself, seen = one, weakref.ref(one)
+        gc.collect(1)
+        del one
+        await asyncio.sleep(0)
+        assert seen() is None
+        assert not any(each is kept for each in gc.get_objects())
+
+    asyncio.run(story())
+
+
 def test_loading_leaves_the_collector_as_it_was() -> None:
     """Off stays off, on is on again, also after an error."""
     begin_serving()

@@ -109,7 +109,9 @@ def is_quiet(state: RaftState, leading: LeaderState) -> bool:
         return False
     last, commit = state.log.last_index, state.commit_index
     return not any(
-        peer.state is not REPLICATE or peer.next_index <= last or (peer.sent_commit < commit and peer.wants_commits)
+        peer.state is not REPLICATE
+        or peer.next_index <= last
+        or (peer.sent_commit < commit and peer.wants_commits)
         for peer in leading.peers
     )
 

@@ -140,6 +140,7 @@ class AdminConnection(asyncio.Protocol):
         self._timeout.cancel()
         if self._task is not None and self._request.method != "POST":
             self._task.cancel()
+            self._task = None  # its traceback would refer back to this object
 
     def eof_received(self) -> bool:
         """Stay open for an answer that is under way."""
@@ -160,6 +161,7 @@ class AdminConnection(asyncio.Protocol):
             while not self._is_answering() and self._take(self._http.next_event()):
                 pass  # _take handles headers, body chunks and the end
         except h11.RemoteProtocolError as error:
+            error.__traceback__ = None  # a cycle, which a failed write would keep alive
             hint = getattr(error, "error_status_hint", 400)
             self._answer(hint, "text/plain", f"{error}\n".encode())
         except Exception as error:

@@ -135,7 +135,7 @@ class DnsListener:
     async def _converse(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, source: str
     ) -> None:
-        with suppress(OSError, EOFError):  # a timeout is an OSError
+        try:
             while True:
                 async with asyncio.timeout(IDLE_SECONDS):
                     size = int.from_bytes(await reader.readexactly(2))
@@ -147,3 +147,5 @@ class DnsListener:
                     writer.write(len(wire).to_bytes(2) + wire)
                     await writer.drain()
                 await asyncio.sleep(0)
+        except (OSError, EOFError) as error:  # a timeout is an OSError
+            error.__traceback__ = None  # the reader keeps the error, which would make a cycle

@@ -41,6 +41,7 @@ from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
 from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity
+from quorate.node.security.transport import abandon
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, common_version, encode_frame
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
 from quorate.service.server import CoordinationServer
@@ -201,7 +202,8 @@ class PeerLink:
             self.log(f"cannot be reached ({str(error) or 'timeout'}); retrying")
             if self._connection is None:
                 self._failed()
-            else:  # it connected as the time ran out; uvloop closes it and tells nobody
+            else:  # it connected as the time ran out
+                abandon(self._connection.transport)
                 self._connection.connection_lost(None)
         finally:
             self._dialling = None

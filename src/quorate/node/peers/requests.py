@@ -22,6 +22,7 @@ from typing import Any, TypeAlias, cast
 
 from quorate.cluster.addresses import Address
 from quorate.errors import NoQuorum, OutcomeUnknown, RemoteProtocolError
+from quorate.node.security.transport import abandon
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
     REQUEST_FRAME_BYTES_MAX,
@@ -136,12 +137,10 @@ async def ask(
         OutcomeUnknown: it was asked and did not answer.
         RemoteProtocolError: the other side does not speak this protocol.
     """
-    loop, asking = asyncio.get_running_loop(), _AskingSide(own, request)
+    asking = _AskingSide(own, request)
     try:
         async with asyncio.timeout(_CONNECT_SECONDS):
-            await loop.create_connection(
-                lambda: secured(asking, address), address.host, address.port
-            )
+            await asking.dial(address, secured)
     except (OSError, ValueError) as error:  # a timeout; a name that cannot be looked up
         raise NoQuorum(f"{address} cannot be reached ({str(error) or 'timeout'})") from None
     try:
@@ -151,6 +150,7 @@ async def ask(
         raise OutcomeUnknown(f"{address} does not answer within {seconds:.0f} s") from None
     finally:
         asking.close()
+        del asking  # its error refers to this frame, which would make a cycle
 
 
 class _AskingSide(asyncio.Protocol):
@@ -164,6 +164,15 @@ class _AskingSide(asyncio.Protocol):
             asyncio.get_running_loop().create_future()
         )
         self.transport: asyncio.Transport | None = None
+
+    async def dial(self, address: Address, secured: Secured) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            await loop.create_connection(lambda: secured(self, address), address.host, address.port)
+        except asyncio.CancelledError:
+            if self.transport is not None:
+                abandon(self.transport)
+            raise
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
@@ -181,7 +190,7 @@ class _AskingSide(asyncio.Protocol):
                 if not self.answer.done():
                     self.answer.set_result((self._receiver.hello, decode_object(payload)))
         except RemoteProtocolError as error:
-            self._fail(error)
+            self._fail(RemoteProtocolError(str(error)))  # without frames that refer to us
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         if self._receiver.hello is None:

@@ -245,6 +245,12 @@ class TlsProtocol(asyncio.Protocol):
         """Close at once."""
         self._raw.abort()
 
+    def detach(self) -> asyncio.Transport:
+        """End without a word to the inner protocol; return the raw transport."""
+        self._inner = _NOBODY
+        self.connection_lost(None)
+        return self._raw
+
     # ---- the handshake -------------------------------------------------------------------------
 
     def _begin(self, data: bytes) -> None:
@@ -388,3 +394,12 @@ class TlsProtocol(asyncio.Protocol):
         data = self._drain()
         if data:
             write_one(self._raw, self._descriptor, data)
+
+
+def abandon(transport: Any) -> None:
+    """Part a transport from its protocol, after a dial that was cancelled as it connected.
+
+    The loop closes such a connection, but uvloop neither tells the protocol nor lets go of it.
+    """
+    raw = transport.detach() if isinstance(transport, TlsProtocol) else transport
+    raw.set_protocol(_NOBODY)
