@@ -218,11 +218,11 @@ class Driver:
         while not self._stopped:
             self._server.observe_clock(self._clock.now_ms())
             turn = self._server.take()
-            if self._carry_out(turn):
+            if self._carry_out(turn) and not turn.is_spent:
                 may_go_on = True  # persisted inline: the next turn sends what waited for it
             elif not turn.again:
                 return
-            elif may_go_on:
+            elif may_go_on and not turn.is_spent:
                 may_go_on = False  # and one more applies, without a round of the loop
             else:
                 self.wake()

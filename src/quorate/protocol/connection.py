@@ -147,6 +147,10 @@ class ClientConnection:
         self._split(chunk, position, frames)
         return frames
 
+    def position(self) -> tuple[bool, bytes]:
+        """Whether the handshake has come, and the part of a frame that the next chunk continues."""
+        return self._connected, bytes(self._held)
+
     def drop(self) -> None:
         """Discard the incomplete frame, if any."""
         if self._held:

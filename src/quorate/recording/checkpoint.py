@@ -18,7 +18,7 @@ from quorate.consensus.engine import Draw
 from quorate.protocol.connection import ClientConnection
 from quorate.protocol.four_letter import View
 from quorate.protocol.listings import Listings
-from quorate.recording.credentials import without_credentials
+from quorate.recording.credentials import CredentialFilter, without_credentials
 from quorate.recording.image import Fields, ImageError, ImageWriter, constants, decode, encode
 from quorate.recording.objects import TRANSIENT, Classes, Given, RecordedObjects, replayed_query
 from quorate.recording.recorded_server import RecordedServer
@@ -130,6 +130,11 @@ def _without_waiting_credentials(kind: type, fields: Fields) -> type:
             tuple(without_credentials(part) if type(part) is bytes else part for part in request)
             for request in fields[queue]
         )
+    if fields["unparsed"]:
+        is_connected, begun = fields["bytes_in"].position()
+        following = CredentialFilter(is_connected)
+        following.filter(begun)
+        fields["unparsed"] = [following.filter(chunk) for chunk in fields["unparsed"]]
     return kind
 
 

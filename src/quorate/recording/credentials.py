@@ -22,13 +22,13 @@ _read_head: Final = REQUEST_HEADER.unpack_from
 class CredentialFilter:
     """Follows the frames of one connection."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_connected: bool = False) -> None:
         self._head = b""  # an incomplete header
         # Positions relative to the next chunk.
         self._next_frame = 0
         self._secret_start = 0
         self._is_secret = False
-        self._is_connected = False
+        self._is_connected = is_connected
 
     def filter(self, chunk: bytes) -> bytes:
         """The next chunk of the connection, without credentials."""

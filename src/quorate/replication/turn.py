@@ -78,6 +78,7 @@ class Turn:
         role_changes: this node asked for votes, won or stepped down; for logs.
         denial: a member has denied an acknowledgement to this leader; for logs.
         again: there is more to decide already: take another turn without waiting for an event.
+        is_spent: this turn has done its share of work: read input and tick before the next one.
         fatal: the node must stop now, with this message; see also ``Replica.is_reverted``.
     """
 
@@ -100,6 +101,7 @@ class Turn:
     role_changes: list[RoleChange]
     denial: Denial | None = None
     again: bool = False
+    is_spent: bool = False
     fatal: str | None = None
 
     def __init__(self) -> None:

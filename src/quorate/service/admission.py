@@ -77,7 +77,7 @@ class AdmissionControl:
         return (
             client.outstanding_bytes <= self._share_bytes // 2
             and len(client.held) <= self._settings.connection_requests_max // 2
-            and not client.congested
+            and not (client.congested or client.unparsed)
         )
 
     # ---- partly received requests --------------------------------------------------------------

@@ -17,6 +17,7 @@ write after everything that was committed when the read arrived.
 
 A write is admitted only while ``pending`` holds fewer than ``READS_AHEAD_MAX`` reads. They are
 answered before it is applied, even if the output buffer is full, so this limit bounds that buffer.
+Nor can they wait for a later turn then (``turn_budget.py``), so a costly read holds a write back.
 
 A reconfiguration waits for a read barrier, then for the membership change (``wait_on``). It counts
 as two syncs, the second ending with its reply, so no later write of the client enters the log
@@ -25,7 +26,7 @@ first. Only pings overtake it, or clients would time out while a new member catc
 The tree and batches are behind ``RequestHandler``.
 
 Invariants:
-    * the head of ``pending`` waits for something, unless ``full`` (output) holds a read there
+    * the head of ``pending`` waits for something, unless ``full`` or the budget holds a read there
     * a sync whose read barrier is outstanding has no write behind it in ``pending``
     * a linearizable read is answered at a read barrier requested after it arrived, or just before a
       write that was submitted after it
@@ -44,6 +45,7 @@ from quorate.protocol.extensions import SocketAddress
 from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
 from quorate.service.read_barriers import ReadBarriers
+from quorate.service.turn_budget import TurnBudget
 from quorate.tree.queries import Query
 from quorate.tree.sessions import Session
 
@@ -88,6 +90,9 @@ class RequestHandler(Protocol):
     def answer(self, client: Client, kind: FrameKind, frame: bytes) -> None:
         """Answer a request from local state."""
 
+    def go_on(self, client: Client) -> None:
+        """Spend a share of the turn's work on a client that has waited for it."""
+
 
 class Client:
     """A client's connection. The parts of the service read and write its attributes.
@@ -100,6 +105,7 @@ class Client:
         since_ms: when it connected.
         traffic: its packet and latency counters.
         bytes_in: its frame parser.
+        unparsed: chunks that wait for a later turn's work; the connection is paused meanwhile.
         credentials: its authentication state.
         session: ``None`` until its handshake is applied.
         timeout_ms: of that session, as negotiated; 0 before the handshake.
@@ -128,8 +134,10 @@ class Client:
 
     __slots__ = (
         "_barriers",
+        "_budget",
         "_dirty",
         "_to_close",
+        "_work",
         "address",
         "asks_read_only",
         "bytes_in",
@@ -161,6 +169,7 @@ class Client:
         "syncs",
         "timeout_ms",
         "traffic",
+        "unparsed",
     )
 
     def __init__(
@@ -171,6 +180,7 @@ class Client:
         credentials: Credentials,
         *,
         barriers: ReadBarriers,
+        budget: TurnBudget,
         dirty: list[Client],
         to_close: list[Client],
         is_fresh: bool = False,
@@ -185,6 +195,7 @@ class Client:
         self.since_ms = since_ms
         self.traffic = Traffic()
         self.bytes_in = bytes_in
+        self.unparsed: list[bytes] = []
         self.credentials = credentials
         self.session: Session | None = None
         self.timeout_ms = 0
@@ -210,6 +221,8 @@ class Client:
         self.paused = False
         self.ended = False
         self._barriers = barriers
+        self._budget = budget
+        self._work = budget.work
         self._dirty = dirty
         self._to_close = to_close
 
@@ -233,6 +246,7 @@ class Client:
         return (
             not (self.outstanding_bytes > 0 or self.full or self.is_fresh)
             and self.session is not None
+            and self._work.left > 0
         )
 
     def take_in(self, kind: FrameKind, frames: bytes, handler: RequestHandler) -> None:
@@ -294,6 +308,9 @@ class Client:
             if due is _ANSWER or due is _FRESH:  # inlined: many reads are released at once
                 if self.full or (due is _FRESH and self._barriers.is_waiting(number)):
                     break
+                if self._work.left <= 0:
+                    self._wait_for_work(frames)
+                    break
                 pending.popleft()
                 self.reads -= 1
                 self.outstanding_bytes -= len(frames)
@@ -343,6 +360,7 @@ class Client:
         """Discard all queued and partly received requests."""
         self.outstanding_bytes = 0
         self.bytes_in.drop()
+        self.unparsed.clear()
         self.pending.clear()
         self.held.clear()
         self.reads = self.syncs = 0
@@ -356,7 +374,7 @@ class Client:
                 self.reads += 1
                 return True
         elif kind in LOGGED:
-            if self.syncs or self.reads >= READS_AHEAD_MAX:
+            if self.syncs or (self.reads and self.has_too_much_to_read()):
                 return False
             if kind is _AUTH and any(each[1] is FrameKind.WRITES for each in self.pending):
                 return False  # it would overtake them if they were parked
@@ -371,15 +389,31 @@ class Client:
             self.pending.append((Due.SYNC, kind, frames, token))
             self.syncs += 1 if kind is _SYNC else 2
             return True
-        if self.pending or self.full:
+        if self.pending or self.full or self._work.left <= 0:
             if self.reads >= READS_AHEAD_MAX:
                 return False
+            if not (self.pending or self.full):
+                self._wait_for_work(frames)
             self.pending.append((_ANSWER, kind, frames, 0))
             self.reads += 1
         else:
             self.outstanding_bytes -= len(frames)
             handler.answer(self, kind, frames)
         return True
+
+    def _wait_for_work(self, frame: bytes) -> None:
+        self._budget.wait(self.number, self._budget.is_costly(frame))
+
+    def has_too_much_to_read(self) -> bool:
+        """Whether the reads in ``pending`` could not all be answered just before a write."""
+        if self.reads >= READS_AHEAD_MAX:
+            return True
+        for due, _kind, frame, _token in reversed(self.pending):
+            if due is _APPLY:  # which has looked at the earlier ones
+                break
+            if self._budget.is_costly(frame):
+                return True
+        return False
 
     def _answer_head(self, handler: RequestHandler) -> None:
         due, kind, frames, _number = self.pending.popleft()

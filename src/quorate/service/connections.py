@@ -23,9 +23,14 @@ from quorate.service.read_barriers import ReadBarriers
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
+from quorate.service.turn_budget import TurnBudget
 from quorate.tree.commit_wait import CommitWait
 from quorate.tree.queries import Query
 from quorate.tree.watches import ClientWatches
+from quorate.tree.work import REQUEST_WORK
+
+WRITES_MAX: Final = 1_024
+"""Connections written to in one turn: an event may be for all, and each takes a system call."""
 
 QUERY_BYTES: Final = 4_096
 """What a query that waits for a runner counts towards the output of its client."""
@@ -51,6 +56,7 @@ class Connections:
         watches: ClientWatches,
         reconfigurations: Reconfigurations,
         lock_waits: LockWaits,
+        budget: TurnBudget,
     ) -> None:
         self.clients: dict[int, Client] = {}
         self.handshake_due_ms: dict[int, int] = {}
@@ -62,6 +68,7 @@ class Connections:
         self.barriers = ReadBarriers()
         self.counters = Counters()
         self.lock_waits = lock_waits
+        self.budget = budget
         self._handler = handler
         self._settings = settings
         self._submissions = submissions
@@ -92,6 +99,7 @@ class Connections:
             self.admission.enter(connection),
             Credentials(is_admitted=not self._settings.required_schemes),
             barriers=self.barriers,
+            budget=self.budget,
             dirty=self.dirty,
             to_close=self._to_close,
             is_fresh=self._settings.fresh_reads,
@@ -260,14 +268,15 @@ class Connections:
             client.out[:] = self._take_ready(client, client.queries)
             client.queries = None
             self.dirty.append(client)
-        self._watches.drop(client)
+        work = self.budget.work
+        work.left -= REQUEST_WORK * self._watches.drop(client, max(0, work.left) // REQUEST_WORK)
 
     # ---- driver output -------------------------------------------------------------------------
 
     @property
     def has_output(self) -> bool:
         """Whether one of the ``take_`` methods for the driver has something."""
-        if self.dirty or self._full or self.full_before or self._to_close:
+        if self.dirty or self._full or self.full_before or self._to_close or self.budget.waiting:
             return True
         return self.has_connection_changes
 
@@ -284,6 +293,11 @@ class Connections:
             is_waiting = client.queries and client.out_bytes > self._settings.output_bytes_max
             if not (client.congested or client.ended or is_waiting):
                 self._resume_output(client)
+        budget = self.budget
+        if budget.waiting or budget.work.left <= 0:
+            self._share_work()
+        else:
+            budget.work.left, budget.was_spent = budget.work_max, False
         for client in self._to_close:
             self.close(client, "too many watches")
         self._to_close.clear()
@@ -291,6 +305,7 @@ class Connections:
             for client in self.dirty:
                 if isinstance(client, GroupClient) and client.is_older:
                     client.translate_errors()
+        later = self._take_surplus() if len(self.dirty) > WRITES_MAX else None
         writes = []
         for client in self.dirty:
             queries = client.queries
@@ -304,15 +319,30 @@ class Connections:
                 if queries is None:
                     client.out_bytes = 0
         self.dirty.clear()
+        if later:
+            self.dirty += later
         if self._full or self.full_before:
             self.full_before, self._full = self._full, []
         return writes
+
+    def _share_work(self) -> None:
+        for connection in self.budget.shares():
+            if (client := self.clients.get(connection)) is not None:
+                self._handler.go_on(client)
+
+    def _take_surplus(self) -> list[Client]:
+        """Remove from ``dirty`` the clients whose output can wait for the next turn."""
+        surplus = self.dirty[WRITES_MAX:]
+        self.dirty[WRITES_MAX:] = [client for client in surplus if client.ended or client.full]
+        self.budget.wait(surplus[0].number, False)  # so that another turn follows at once
+        return [client for client in surplus if not (client.ended or client.full)]
 
     def take_cut_answer(self, wait: CommitWait) -> list[tuple[int, bytes]]:
         """In place of ``take_writes`` in a commit wait: only the output up to the cut's answer.
 
         The rest stays with the clients, where it counts towards their limits.
         """
+        self._share_work()
         self._full += self.full_before
         self.full_before = []
         asker, wait.asker = wait.asker, None

@@ -28,7 +28,10 @@ from heapq import heappop, heappush
 from struct import Struct
 from typing import Final
 
+from quorate.protocol.integers import int32_at
 from quorate.service.batch import FRAMES, FRAMES_HEAD, read_run
+from quorate.service.growth import opcode_at
+from quorate.tree.multi import WITH_PARTS
 
 PIPELINE_REQUESTS_MAX: Final = 4_096
 """Requests in the pipeline: about 40 ms of work per node, several times the disk latency."""
@@ -42,6 +45,8 @@ TURN_BYTES: Final = 16 << 10
 CREDIT_BYTES: Final = 64 << 10
 """Maximum credit for an unused share."""
 
+_LARGE_BYTES: Final = 512
+_PART_BYTES: Final = 32
 _IDLE_MAX: Final = 1_000
 _LENGTH: Final = Struct(">i")
 
@@ -156,10 +161,19 @@ def _connection_of(head: bytes) -> int:
 
 
 def _count(frames: bytes) -> int:
-    """The number of requests in ``frames``."""
+    """The number of requests in ``frames``, and a guess at the paths in large transactions."""
     count = position = 0
     end = len(frames)
     while position < end:
-        position += 4 + _LENGTH.unpack_from(frames, position)[0]
+        length: int = _LENGTH.unpack_from(frames, position)[0]
+        stop = position + 4 + length
+        if length > _LARGE_BYTES and _has_parts(frames, position):
+            count += min(length // _PART_BYTES, frames.count(b"/", position, stop))
+        position = stop
         count += 1
     return count
+
+
+def _has_parts(frames: bytes, position: int) -> bool:
+    head = frames[position : position + _LARGE_BYTES]
+    return int32_at(head, opcode_at(head)) in WITH_PARTS

@@ -129,7 +129,7 @@ class GroupClient(Client):
     @property
     def is_idle(self) -> bool:
         """Whether a read can be answered on arrival, without a look at its path."""
-        is_busy = self.outstanding_bytes > 0 or self.full or self.is_fresh
+        is_busy = self.outstanding_bytes > 0 or self.full or self.is_fresh or self._work.left <= 0
         return not is_busy and self.session is not None and not self._waits.has_locks
 
     def translate_errors(self) -> None:
@@ -145,6 +145,9 @@ class GroupClient(Client):
             due, kind, frames, token = self.pending[0]
             if due is Due.APPLY or self.full or self._barriers.is_waiting(token):
                 break
+            if self._work.left <= 0:  # first, or ``awaited`` would begin again in each turn
+                self._wait_for_work(frames)
+                return
             if kind is _READ and self._waits.keeps_waiting(self, frames):
                 return
             self._answer_head(handler)

@@ -13,6 +13,7 @@ from typing import Final
 from quorate.errors import RemoteProtocolError
 from quorate.objects.wire import FORGET, REQUEST_HEAD, WITHDRAW
 from quorate.protocol.extensions import RECIPE_MODE
+from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import read_move
 from quorate.protocol.zookeeper import OpCode
@@ -64,6 +65,7 @@ STAGED_FACTOR: Final = 2
 """What a byte of a move's slice adds, at most about."""
 
 _OPCODE_AT: Final = 8
+_ONCE_BYTES: Final = 20  # from its opcode to that of the write inside
 _MACHINES: Final = b"/zookeeper/machines/"
 _TRANSIENT_MODES: Final = (1, 3, 4, RECIPE_MODE)  # ephemeral, also sequential; containers
 _EPHEMERAL_MODES: Final = (1, 3)
@@ -234,3 +236,10 @@ def _count_call(growth: Growth, state: State, path: bytes, frame: bytes, at: int
         growth.count(size, WHOLE_RESERVE)
     else:
         growth.count(size, HALF_RESERVE if len(arguments) <= SHORT_CALL_BYTES_MAX else NO_RESERVE)
+
+
+def opcode_at(frame: bytes) -> int:
+    """Where the opcode of a write is; of a numbered one, that of the write inside."""
+    is_numbered = int32_at(frame, _OPCODE_AT) == OpCode.ONCE
+    is_whole = len(frame) >= _OPCODE_AT + _ONCE_BYTES + 4
+    return _OPCODE_AT + _ONCE_BYTES if is_numbered and is_whole else _OPCODE_AT

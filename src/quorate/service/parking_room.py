@@ -15,7 +15,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
-from quorate.service.growth import growth_of
+from quorate.service.growth import growth_of, opcode_at
 from quorate.service.submissions import Submissions
 from quorate.tree.group.group import Group
 from quorate.tree.multi import Create, Delete, read_parts
@@ -25,8 +25,6 @@ from quorate.tree.state import State
 SHARE_DIVISOR: Final = 4
 """Parked writes may fill this part of ``data_max`` or ``outstanding_max``, whichever is less."""
 
-_OPCODE_AT: Final = 8
-_ONCE_BYTES: Final = 20  # from its opcode to that of the write inside
 _STEPS: Final = frozenset(
     {OpCode.PREPARE, OpCode.DECIDE, OpCode.FINISH, OpCode.OUTCOME, OpCode.FORGET, OpCode.RESHARD}
     | {OpCode.CLAIM, OpCode.PUBLISH, OpCode.CUT, OpCode.TURN, OpCode.END_TURN}
@@ -85,19 +83,13 @@ class ParkingRoom:
         return added_bytes
 
 
-def _opcode_at(frame: bytes) -> int:
-    is_numbered = int32_at(frame, _OPCODE_AT) == OpCode.ONCE
-    is_whole = len(frame) >= _OPCODE_AT + _ONCE_BYTES + 4
-    return _OPCODE_AT + _ONCE_BYTES if is_numbered and is_whole else _OPCODE_AT
-
-
 def is_commit_step(frame: bytes) -> bool:
     """Whether this write is answered at a lock, and not parked."""
-    return int32_at(frame, _opcode_at(frame)) in _STEPS
+    return int32_at(frame, opcode_at(frame)) in _STEPS
 
 
 def _meets_lock(group: Group, frame: bytes) -> bool:
-    reader = Reader(frame, _opcode_at(frame))
+    reader = Reader(frame, opcode_at(frame))
     try:
         opcode = reader.int32()
         if opcode == OpCode.MULTI:

@@ -27,6 +27,7 @@ from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
+from quorate.tree.work import NAME_WORK
 from quorate.tree.znode import encode_stat
 
 _NEEDS_QUORUM: Final = frozenset({FrameKind.WRITES, FrameKind.SYNC, FrameKind.RECONFIG})
@@ -93,6 +94,7 @@ class RareRequests:
             count = self._refuse_writes(client, frame, ErrorCode.THROTTLED_OP)
             self._connections.counters.writes_refused += count
         elif kind is FrameKind.WATCH:
+            self._tree.state.work.left -= 2 * len(frame) * NAME_WORK
             client.notify(answer_watch_request(client, frame, self._tree, self._watches))
         elif kind is FrameKind.RECONFIG:
             self._answer_reconfig(client, frame, session)

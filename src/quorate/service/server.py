@@ -570,7 +570,9 @@ class CoordinationServer:
                 turn.closed_connections = connections.take_closed_connections()
         if self._reconfigurations.requests:
             turn.reconfig_requests = self._reconfigurations.take_requests()
-        turn.again |= service.wants_turn  # last, because replies admit held requests
+        if service.wants_turn:  # last, because replies admit held requests
+            turn.again = True
+            turn.is_spent = connections.budget.was_spent
         return turn
 
     def _plan_work(self, turn: ServerTurn) -> None:

@@ -42,9 +42,14 @@ from quorate.service.session_expiry import SessionExpiry
 from quorate.service.settings import ServiceSettings
 from quorate.service.state_machine import TreeStateMachine
 from quorate.service.submissions import Submissions
+from quorate.service.turn_budget import TurnBudget
 from quorate.tree.cuts import sweep_views
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
+from quorate.tree.work import REQUEST_WORK
+
+_FRAME_WORK: Final = REQUEST_WORK // 4
+"""To find a request in a chunk, and to queue it."""
 
 _BEFORE_SESSION: Final = frozenset({FrameKind.CONNECT, FrameKind.WORD, FrameKind.BROKEN})
 # Enum member lookup is slow in Python 3.11, and every request uses these.
@@ -90,7 +95,9 @@ class ClientService(RequestHandler):
         room = ParkingRoom(tree.state, log, settings.outstanding_bytes_max)
         self.data_cap = DataCap(tree.state, room)
         self._lock_waits = waits = LockWaits(tree)
-        self.connections = connections = Connections(self, settings, log, watches, reconfigs, waits)
+        self._budget = budget = TurnBudget(tree.state, settings.turn_work_max)
+        connections = Connections(self, settings, log, watches, reconfigs, waits, budget)
+        self.connections = connections
         self.group = group = GroupMember(node_id, incarnation, settings, tree, connections)
         read_only = ReadOnlyMode(node_id, incarnation, random_bytes, is_allowed=settings.read_only)
         self.availability = available = Availability(connections, read_only)
@@ -134,6 +141,8 @@ class ClientService(RequestHandler):
         self.barriers = connections.barriers
         # Each request uses these.
         self._state = tree.state
+        self._work = budget.work
+        self._small_chunk_bytes = settings.turn_work_max // REQUEST_WORK
         self._clients = connections.clients
         self._dirty = connections.dirty
         self._counters = connections.counters
@@ -150,6 +159,23 @@ class ClientService(RequestHandler):
         self._counters.bytes_in += len(data)
         if client.session is not None:
             self._session_tracker.hear(client.session.session_id)
+        if client.unparsed or (self._work.left <= 0 and len(data) > self._small_chunk_bytes):
+            client.unparsed.append(data)
+            self._budget.wait(connection, False)
+            if not client.paused:
+                self.connections.pause(client)
+        else:
+            self._take_in(client, data)
+
+    def go_on(self, client: Client) -> None:
+        """Spend a share of the turn's work on a client that has waited for it."""
+        client.advance(self)
+        while client.unparsed and self._work.left > 0:
+            self._take_in(client, client.unparsed.pop(0))
+        if client.unparsed:
+            self._budget.wait(client.number, False)
+
+    def _take_in(self, client: Client, data: bytes) -> None:
         for kind, frames in client.bytes_in.receive(data):
             if client.ended:
                 return
@@ -175,6 +201,7 @@ class ClientService(RequestHandler):
                 self.handshakes.receive(client, kind, frames)
             else:
                 client.take_in(kind, frames, self)
+            self._work.left -= _FRAME_WORK
         if (
             client.outstanding_bytes  # 0 if all requests were answered at once
             and not client.paused
@@ -196,6 +223,9 @@ class ClientService(RequestHandler):
                         AddIdentities(session.session_id, client.number, identities)
                     )
                 return bool(identities)
+            if kind is FrameKind.CLOSE:
+                self.expiry.ends.close(session.session_id, client.number, frames)
+                return True
         log, size = self.submissions, len(frames)  # add_frames, inlined on the hot path
         log.parts.append((encode_frames_head(session.session_id, client.number, size), frames))
         log.in_log_bytes += size
@@ -217,6 +247,7 @@ class ClientService(RequestHandler):
                 self.tree.read(session, frame, client, out)
                 size_bytes = len(out[-1])
                 client.out_bytes += size_bytes
+                self._work.left -= REQUEST_WORK + size_bytes
                 if not size_bytes:
                     query, self._state.deferred = self._state.deferred, None
                     self.connections.defer(client, frame, query)
@@ -244,6 +275,7 @@ class ClientService(RequestHandler):
             or self.schedule.is_due
             or self.schedule.is_hurried
             or self.barriers.is_due
+            or self._budget.waiting
             or (log.queue.is_overloaded and log.queue.has_capacity(log.in_log_bytes))
         ):
             return True
@@ -269,6 +301,8 @@ class ClientService(RequestHandler):
             self.state_machine.is_catching_up = self.tree.catch_up()
         if self._state.is_observed:
             sweep_views(self._state, now_ms)
+        if self._state.replies.listings.size_bytes:
+            self._state.replies.listings.tick(now_ms)
         if self.watches.unswept:
             self.watches.sweep()
         if self.data_cap.waiting:

@@ -12,11 +12,13 @@ from quorate.service.availability import Availability
 from quorate.service.batch import DISCONNECT_ONLY, Expire
 from quorate.service.connections import Connections
 from quorate.service.hangups import CLOSE_FRAME, HangupTimers
+from quorate.service.session_ends import SessionEnds
 from quorate.service.session_tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
 from quorate.tree.sessions import Owner
 from quorate.tree.tree import Tree
+from quorate.tree.work import REQUEST_WORK
 
 
 class SessionExpiry:
@@ -33,6 +35,8 @@ class SessionExpiry:
     ) -> None:
         self.tracker = SessionTracker(settings)
         self.hangups = HangupTimers(settings.sessions_max)
+        ephemerals_max = settings.turn_work_max // REQUEST_WORK
+        self.ends = SessionEnds(tree, self.tracker, submissions, ephemerals_max)
         self._node_id = node_id
         self._incarnation = incarnation
         self._tree = tree
@@ -42,6 +46,8 @@ class SessionExpiry:
     def propose_expiries(self, now_ms: int, availability: Availability) -> None:
         """Advance the timers; submit what is due, including the deletion of expired znodes."""
         passed_ms = self.tracker.listen(now_ms, self._tree.time_ms)
+        if self.ends.ephemerals:
+            self.ends.tick(passed_ms)
         if not availability.is_disk_full:  # on a full disk, proposals would only pile up
             for run in self.tracker.proposals(self._tree, now_ms):
                 self._submissions.add_run(run)
@@ -55,7 +61,7 @@ class SessionExpiry:
             session = self._tree.sessions.get(session_id)
             owner = Owner(self._node_id, self._incarnation, connection)
             if session is not None and session.owner == owner:
-                self._submissions.add_frames(session_id, connection, CLOSE_FRAME)
+                self.ends.close(session_id, connection, CLOSE_FRAME)
 
     def expire_sessions(self, run: Expire, context: ApplyContext) -> None:
         """Apply the first entry of an expiry, which only disconnects, or the second."""
@@ -72,9 +78,7 @@ class SessionExpiry:
                 self.tracker.ended(session_id)
                 self.close_attachment(session.owner)
         if run.as_of_ms == DISCONNECT_ONLY:
-            confirmed = self.tracker.confirm(run, context.time_ms)
-            if confirmed is not None:
-                self._submissions.add_run(confirmed)
+            self.ends.expire(run)
 
     def close_attachment(self, owner: Owner, reason: str = "its session moved or expired") -> None:
         """Close the connection of a session that ended or moved, if it is on this node."""

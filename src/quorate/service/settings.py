@@ -17,6 +17,7 @@ from quorate.protocol.zookeeper import FRAME_SIZE_MAX
 from quorate.service.session_clock import BUCKET_MS
 from quorate.tree.table import DEFAULT_PACKING, Packing
 from quorate.tree.watches import WATCHES_MAX
+from quorate.tree.work import TURN_WORK
 
 OUTPUT_BYTES_MAX = 1 << 20
 OWN_TIMEOUT_MIN_MS = 1_500
@@ -45,6 +46,7 @@ class ServiceSettings:
         overload_bytes: unanswered write bytes above which fair queueing starts; the log's pipeline
             then holds up to eight times as much (``fair_queue.py``).
         output_bytes_max: answers to reads queued on one connection before others wait.
+        turn_work_max: work for clients after which a turn lets the rest wait (``turn_budget.py``).
         watches_per_connection_max: a connection that asks for more is closed; 0 for no limit.
         watches_max: limit for all together; the connection with the most is closed.
         fresh_reads: every read waits for a read barrier, and so is linearizable (docs/reads.md).
@@ -89,6 +91,7 @@ class ServiceSettings:
     outstanding_bytes_max: int = 64 << 20
     overload_bytes: int = 256 << 10
     output_bytes_max: int = OUTPUT_BYTES_MAX
+    turn_work_max: int = TURN_WORK
     watches_per_connection_max: int = 0
     watches_max: int = WATCHES_MAX
     fresh_reads: bool = False

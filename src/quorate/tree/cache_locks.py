@@ -45,11 +45,18 @@ def listed(state: State, session: Session, path: bytes, names: list[bytes]) -> l
 
     Those who may delete the listed znode see all its children, since they must delete them first.
     """
-    if not state.is_gated or path not in state.gate.tops or FOLDER[1:] not in names:
+    folder = FOLDER[1:]
+    if not state.is_gated or not hides_folder(state, session, path) or folder not in names:
         return names
-    if state.gate.permits(session, parent_of(path), DELETE):
-        return names
-    return [name for name in names if name != FOLDER[1:]]
+    return [name for name in names if name != folder]
+
+
+def hides_folder(state: State, session: Session, path: bytes) -> bool:
+    """Whether ``listed`` would leave it out."""
+    gate = state.gate
+    return (
+        state.is_gated and path in gate.tops and not gate.permits(session, parent_of(path), DELETE)
+    )
 
 
 def room_of_hold(state: State, session: Session, path: bytes) -> tuple[int, int]:

@@ -63,6 +63,7 @@ from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reserve import NO_RESERVE
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
+from quorate.tree.work import NAME_WORK
 from quorate.tree.writes import require
 from quorate.tree.znode import ObjectZnode, Stored, Znode, acl_of
 
@@ -332,6 +333,7 @@ def _run_query(
             return unconvertible(str(error))
     answer = host.query(instance, path, call)
     steps: int = instance.steps + (instance.creation_steps if znode is None else 0)
+    state.work.left -= steps * NAME_WORK
     if steps > FREE_STEPS:
         throttle.charge(_method_of(active, call), steps, time_ms)
     return answer

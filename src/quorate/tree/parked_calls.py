@@ -61,7 +61,11 @@ def _child_path(state: State, path: bytes, session: Session, token: int) -> byte
     child_path = path + f"/call-{session.session_id:x}-{token:d}".encode()
     if state.group is None or child_path in session.ephemerals:
         return child_path
-    for own in _calls_among(session.ephemerals, path, token):
+    owned: Iterable[bytes] = session.ephemerals
+    znode = state.objects.get(path)
+    if znode is not None and len(znode.children or ()) < len(session.ephemerals):
+        owned = [child for child in znode.children or () if child in session.ephemerals]
+    for own in _calls_among(owned, path, token):
         return own
     while child_path in state.znodes:  # session ids repeat between groups
         child_path = child_path.rpartition(b"-")[0] + b"--%d" % token

@@ -27,6 +27,7 @@ from quorate.protocol.zookeeper import (
 )
 from quorate.tree import access_requests, cache_locks, merging, object_calls
 from quorate.tree.acl import ADMIN, OPEN_ACL, READ
+from quorate.tree.listing_cache import encode_names
 from quorate.tree.lock_queue import is_ephemeral, verdict_on
 from quorate.tree.logins import without_notes
 from quorate.tree.paths import ROOT
@@ -35,6 +36,7 @@ from quorate.tree.rights import ACTORS_SECRET, LOOK_UP
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.watch_events import Watches
+from quorate.tree.work import NAME_WORK, REQUEST_WORK
 from quorate.tree.writes import require
 from quorate.tree.znode import (
     PACKED_STAT_END,
@@ -197,6 +199,10 @@ class Request:
         size = REPLY_SIZE + sum(map(len, body))
         return REPLY_HEADER.pack(size, self.xid, self.state.zxid, 0) + b"".join(body)
 
+    def view_number(self) -> int:
+        """The cut that this read sees; 0 for the present."""
+        return 0
+
     def find(self, path: bytes, permission: int) -> Znode:
         """The znode at ``path``, if the session has ``permission``; do not modify it.
 
@@ -265,10 +271,27 @@ def _children_of(request: Request, reader: Reader) -> tuple[Znode, bytes]:
     znode = request.find(path, READ)
     if watch and request.watcher is not None:
         request.watches.add(request.watches.children, path, request.watcher)
-    names = child_names(path, znode)
-    if request.state.is_gated:
-        names = cache_locks.listed(request.state, request.session, path, names)
-    return znode, encode_strings(names)
+    return znode, _listing(request, path, znode)
+
+
+def _listing(request: Request, path: bytes, znode: Znode) -> bytes:
+    state, session = request.state, request.session
+    count = 0 if znode.children is None else len(znode.children)
+    if count < state.znodes.pages.slots:
+        names = child_names(path, znode)
+        if state.is_gated:
+            names = cache_locks.listed(state, session, path, names)
+        return encode_strings(names)
+    # A move and the repair of an object change children without their parent's counters.
+    is_steady = path not in state.objects and (state.group is None or not state.group.is_moving)
+    key = (path, request.view_number(), cache_locks.hides_folder(state, session, path))
+    listing = state.replies.listings.get(key, znode) if is_steady else b""
+    if not listing:
+        state.work.left -= count * NAME_WORK
+        listing = encode_names(cache_locks.listed(state, session, path, child_names(path, znode)))
+        if is_steady:
+            state.replies.listings.put(key, znode, listing)
+    return listing
 
 
 def child_names(path: bytes, znode: Znode) -> list[bytes]:
@@ -307,6 +330,7 @@ def _multi_read(request: Request, reader: Reader) -> bytes:
                 raise Refused(ErrorCode.MARSHALLING_ERROR)
             path, _ = reader.string(), reader.boolean()
             part = _read_part(request, opcode, path)
+            request.state.work.left -= 2 * REQUEST_WORK
             size += sum(map(len, part))
             if size > REPLY_SIZE_MAX:
                 raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -323,8 +347,7 @@ def _read_part(request: Request, opcode: int, path: bytes) -> tuple[bytes, ...]:
     head = MULTI_HEADER.pack(opcode, False, 0)
     if opcode == OpCode.GET_DATA:
         return head, encode_buffer(shown_data(znode)), encode_stat(znode)
-    names = cache_locks.listed(request.state, request.session, path, child_names(path, znode))
-    return head, encode_strings(names)
+    return head, _listing(request, path, znode)
 
 
 def _get_ephemerals(request: Request, reader: Reader) -> bytes:
@@ -332,27 +355,43 @@ def _get_ephemerals(request: Request, reader: Reader) -> bytes:
         prefix = reader.buffer() or b""
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
-    paths = [path for path in sorted(request.session.ephemerals) if path.startswith(prefix)]
+    paths = sorted([path for path in request.session.ephemerals if path.startswith(prefix)])
+    request.state.work.left -= (len(request.session.ephemerals) + 4 * len(paths)) * NAME_WORK
     group = request.state.group
     if group is not None:  # a move leaves copies behind for a while
         paths = [path for path in paths if group.owns(path)]
-    return request.reply(encode_strings(paths))
+    return request.reply(encode_names(paths))
 
 
 def _get_all_children_number(request: Request, reader: Reader) -> bytes:
-    return request.reply(INT.pack(count_below(request.state, request.find(_path(reader), READ))))
+    path = _path(reader)
+    request.find(path, READ)
+    return request.reply(INT.pack(count_below(request.state, path)))
 
 
-def count_below(state: State, top: Stored) -> int:
-    """How many descendants a znode has; walks them, not the whole tree."""
-    pending = [top]
-    loose, count = state.znodes.loose, 0
+def count_below(state: State, top: bytes) -> int:
+    """How many descendants a path has. Only loose znodes have children."""
+    if top == ROOT:
+        return len(state.znodes) - 1
+    loose, pending, count = state.znodes.loose, [top], 0
     while pending:
-        znode = pending.pop()
-        children = znode.children if isinstance(znode, Znode) else None
-        if children:
-            count += len(children)
-            pending += [loose[child] for child in children if child in loose]  # others have none
+        znode = loose.get(pending.pop())
+        if isinstance(znode, Znode) and znode.children:
+            count += len(znode.children)
+            if count > len(loose):
+                return _count_by_parents(state, top)
+            state.work.left -= len(znode.children) * NAME_WORK
+            pending += [child for child in znode.children if child in loose]
+    return count
+
+
+def _count_by_parents(state: State, top: bytes) -> int:
+    """The shorter way where most descendants are in pages."""
+    state.work.left -= len(state.znodes.loose) * NAME_WORK
+    prefix, count = top + b"/", 0
+    for path, znode in state.znodes.loose.items():
+        if isinstance(znode, Znode) and znode.children and (path == top or path.startswith(prefix)):
+            count += len(znode.children)
     return count
 
 

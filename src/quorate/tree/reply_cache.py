@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.tree.listing_cache import ListingCache
 from quorate.tree.znode import Stored
 
 ENTRIES_MAX: Final = 1_000
@@ -35,10 +36,11 @@ class _Entry:
 class ReplyCache:
     """Reply bodies by path. The caller checks permissions and sets watches."""
 
-    __slots__ = ("_entries", "_refusals")
+    __slots__ = ("_entries", "_refusals", "listings")
 
     def __init__(self) -> None:
         self._entries: dict[bytes, _Entry] = {}
+        self.listings = ListingCache()  # here, so that a move discards both
         self._refusals = 0
 
     def body(self, path: bytes, znode: Stored) -> bytes | None:

@@ -56,6 +56,7 @@ from quorate.tree.snapshot import Capture
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.views import Views
 from quorate.tree.watch_events import EventSink
+from quorate.tree.work import Work
 from quorate.tree.znode import (
     RECIPE_OWNER,
     ObjectZnode,
@@ -109,7 +110,8 @@ class State:
         views, commit_wait: what cuts leave on this node; not state.
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
-        replies: encoded ``getData`` replies; a cache, not state.
+        replies: encoded ``getData`` replies and listings; a cache, not state.
+        work: what reads may still spend in this turn; not state.
         recent_changes: of merging values; a cache, not state.
         digest_notes: the digest, with the znodes and sessions to rehash.
         capture: the running snapshot, if any.
@@ -141,6 +143,7 @@ class State:
         self.on_policy: Callable[[Policy, list[tuple[Session, Owner]]], None] | None = None
         self.exposures = Exposures()
         self.commit_wait = CommitWait()
+        self.work = Work()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}
         self.time_ms = self.level = self.floor = 0

@@ -30,6 +30,7 @@ from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.views import View, copy_of
 from quorate.tree.watch_events import Watches
+from quorate.tree.work import NAME_WORK, REQUEST_WORK
 from quorate.tree.writes import require
 from quorate.tree.znode import (
     ObjectZnode,
@@ -125,6 +126,9 @@ class _Request(reads.Request):
 
     # ---- the tree as of the cut ----------------------------------------------------------------
 
+    def view_number(self) -> int:
+        return self._views[0].number
+
     def stored(self, path: bytes) -> Stored | None:
         for view in self._views:
             znode = view.kept.get(path)
@@ -186,6 +190,7 @@ class _Request(reads.Request):
         for view in reversed(self._views):
             for child, has_existed in view.existed.get(path, {}).items():
                 changed[child[skip:]] = has_existed
+        self.state.work.left -= len(changed) * NAME_WORK
         return changed
 
     def names(self, path: bytes) -> list[bytes]:
@@ -262,6 +267,11 @@ class _Request(reads.Request):
         """The descendants that this group owned. Of all ``/zookeeper``, the root group's counts."""
         self.find(top, READ)
         parents = {parent: None for view in self._views for parent in view.growth}
+        if self.state.group is None:
+            self.state.work.left -= len(parents) * REQUEST_WORK
+            below = [parent for parent in parents if is_within(parent, top)]
+            growth = sum([view.growth.get(parent, 0) for view in self._views for parent in below])
+            return reads.count_below(self.state, top) - growth
         loose, pending, count = self.state.znodes.loose, [top], 0
         while pending:
             path = pending.pop()
@@ -271,6 +281,7 @@ class _Request(reads.Request):
                     count += int(self._owns(child))
                     if child in parents or isinstance(loose.get(child), Znode):
                         pending.append(child)
+        self.state.work.left -= count * REQUEST_WORK
         return count
 
     def _list(self, group: Group, shards: ShardMap, path: bytes, cursor: bytes) -> bytes:
@@ -289,6 +300,7 @@ class _Request(reads.Request):
             names = [name for name in names if name not in changed]
             if not rest:
                 names += [name for name, has_existed in changed.items() if has_existed]
+            self.state.work.left -= 2 * len(names) * NAME_WORK
             names = cache_locks.listed(self.state, self.session, path, names)
         if owners is not None:
             names = self._listed(shards, path, names)
@@ -299,6 +311,7 @@ class _Request(reads.Request):
 
     def _listed(self, shards: ShardMap, path: bytes, names: list[bytes]) -> list[bytes]:
         prefix = _prefix_of(path)
+        self.state.work.left -= len(names) * REQUEST_WORK
         return [name for name in names if shards.lister_of(prefix + name) == self._number]
 
 

@@ -246,26 +246,29 @@ class ClientWatches(Watches):
                     del table[path]
         return True
 
-    def drop(self, watcher: Watcher) -> None:
-        """Remove the watches of a closed connection; if it has many, ``sweep`` does the rest."""
+    def drop(self, watcher: Watcher, count: int = SWEEP_WATCHES) -> int:
+        """Remove some watches of a closed connection, and say how many; ``sweep`` does the rest."""
         self._notified.pop(watcher, None)
         self._withheld_from.pop(watcher, None)
         self._leaving[watcher] = None
         self.unswept[watcher] = list(self._held.get(watcher, ()))
-        self._sweep(watcher, SWEEP_WATCHES)
+        return self._sweep(watcher, min(count, SWEEP_WATCHES))
 
     def sweep(self, count: int = SWEEP_WATCHES) -> None:
         """Remove some of the ``unswept`` watches."""
-        self._sweep(next(iter(self.unswept)), count)
+        while self.unswept and count > 0:
+            count -= self._sweep(next(iter(self.unswept)), count)
 
-    def _sweep(self, watcher: Watcher, count: int) -> None:
+    def _sweep(self, watcher: Watcher, count: int) -> int:
         remaining = self.unswept[watcher]
-        for kind, path in remaining[-count:]:
+        count = min(count, len(remaining))
+        for _ in range(count):
+            kind, path = remaining.pop()
             self.remove(kind, path, watcher)
-        del remaining[-count:]
         if not remaining:
             assert watcher not in self._held
             del self.unswept[watcher], self._leaving[watcher]
+        return count
 
     # ---- firing --------------------------------------------------------------------------------
 

@@ -211,3 +211,16 @@ def test_users_that_come_and_go_replay():
     node.settle()
     for first in (0, -2):
         assert not play(node.parts[first:]).server.service.connections.clients
+
+
+def test_credentials_that_wait_unparsed_are_left_out():
+    """A checkpoint follows the frames from what the parser holds into the chunks behind it."""
+    node, login = Recorded(turn_work_max=1), zk.auth("digest", b"ann:swordfish!").frame(-4)
+    node.send(HANDSHAKE)
+    (client,) = node.server.service.connections.clients.values()
+    for chunk in (login + login[:6], login[6:] + login):
+        node.server.client_received(client.number, chunk)
+    assert client.unparsed
+    image = []
+    node.source.write_checkpoint(image.append)
+    assert b"swordfish" not in b"".join(image)

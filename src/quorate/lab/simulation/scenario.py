@@ -85,6 +85,7 @@ class RunSettings:
         log_memory_bytes: see EngineSettings; 0: its default, which no run exceeds.
         start_wait_ms: see EngineSettings. Runs with reverted volumes have a node's; the others have
             none, which leaves them more time for elections.
+        turn_work: ``ServiceSettings.turn_work_max``; 0: its default, which no run exceeds.
     """
 
     election_timeout_ms: int = 150
@@ -105,6 +106,7 @@ class RunSettings:
     auto_ids: int = 0
     log_memory_bytes: int = 0
     start_wait_ms: int = 0
+    turn_work: int = 0
 
 
 @dataclass(frozen=True, slots=True)

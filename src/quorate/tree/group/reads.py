@@ -25,6 +25,7 @@ from quorate.tree.rights import ACTORS_SECRET, LOOK_UP
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.watch_events import Watches
+from quorate.tree.work import NAME_WORK, REQUEST_WORK
 from quorate.tree.writes import require
 from quorate.tree.znode import encode_stat
 
@@ -188,6 +189,7 @@ def _list(state: State, group: Group, session: Session, path: bytes, cursor: byt
     names: list[bytes] = []
     if not is_stat:
         names, cursor = group.listings.next_page(state.znodes, session.owner, path, znode, cursor)
+        state.work.left -= 2 * len(names) * NAME_WORK
         names = cache_locks.listed(state, session, path, names)
     if owners is not None and (group.is_moving or path in group.unlisted):
         names = [name for name in names if owners[range_of(name)] == group.number]
@@ -212,9 +214,10 @@ def _count(state: State, group: Group, session: Session, path: bytes) -> int:
                 require(existing(state, top).acl, READ, session)
     if group.is_moving:
         count = strays.count_owned(state, group, path)
+        state.work.left -= count * REQUEST_WORK
     else:
-        count = reads.count_below(state, znode)
+        count = reads.count_below(state, path)
         count -= len([each for each in group.shells if each != path and is_within(each, path)])
     if path == ROOT and group.number != ROOT_GROUP:
-        count -= 1 + reads.count_below(state, state.znodes[SYSTEM])
+        count -= 1 + reads.count_below(state, SYSTEM)
     return count

@@ -37,6 +37,9 @@ READS_EVERY = 7
 """Per this many seeds, one run reads by quorum rounds, one by leases, and two retry writes."""
 ONCE_AT = (0, 4)
 ONCE_PERCENT = 50
+TURN_WORK = {12: 1, 15: 1_000, 18: 30_000}
+TURN_WORK_EVERY = 19
+"""Per this many seeds, three runs have turns so short that requests wait for later ones."""
 RETRIES = (0, 4)
 """Every other run retries elections as the paper does."""
 LEASE_PERCENT = 123
@@ -524,7 +527,8 @@ def _with_disasters(scenario: Scenario, *, is_certain: bool) -> Scenario:
 
 
 def _draw_reads(seed: int, options: ScenarioOptions, settings: RunSettings) -> RunSettings:
-    """Choose read mode and retries from the seed number, consuming no random draw."""
+    """Choose read mode, budget and retries from the seed number, consuming no random draw."""
+    settings = replace(settings, turn_work=TURN_WORK.get(seed % TURN_WORK_EVERY, 0))
     place = seed % READS_EVERY
     by_lease = place == READS_EVERY - 1 if options.leases is None else options.leases
     retries = place in ONCE_AT if options.once is None else options.once

@@ -87,6 +87,7 @@ CHECKING = "asks whether the nodes in its settings belong to its cluster"
 INITIALISING = "asks the others which cluster it belongs to"
 
 TICK_US = 10_000
+SPENT_TURN_US = 300
 MOMENT_US = 1_000
 DISK_FULL_RETRY_US = 100_000
 """Retry interval for writes that find the disk full."""
@@ -733,7 +734,9 @@ class Host:
                 if not self.alive:  # its disk failed meanwhile
                     break
                 self.on_turn(self, turn)
-                if not again:
+                if turn.is_spent:  # so that anything may happen while requests wait
+                    self._soon(SPENT_TURN_US, self.drive)
+                if turn.is_spent or not again:
                     break
         except (ClassMissing, ReleaseTooOld) as error:
             self._lack_class(error)

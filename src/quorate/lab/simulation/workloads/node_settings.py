@@ -60,6 +60,8 @@ def server_settings(
     **service: Any,
 ) -> ServerSettings:
     """Server settings; ``service`` has fields of ``ServiceSettings``."""
+    if settings.turn_work:
+        service["turn_work_max"] = settings.turn_work
     return ServerSettings(
         engine=engine_settings(
             settings, chunk_bytes=chunk_bytes, send_bytes_per_second=send_bytes_per_second
