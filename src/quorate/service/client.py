@@ -42,6 +42,7 @@ from typing import Final, Protocol, TypeAlias
 
 from quorate.protocol.connection import ClientConnection, FrameKind, FrameList
 from quorate.protocol.extensions import SocketAddress
+from quorate.protocol.zookeeper import OpCode
 from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
 from quorate.service.read_barriers import ReadBarriers
@@ -73,6 +74,7 @@ _RECONFIG: Final = FrameKind.RECONFIG
 _READ: Final = FrameKind.READ
 _AUTH: Final = FrameKind.AUTH
 _UNDECIDED: Final = FrameKind.UNDECIDED
+_MAY_HOLD: Final = OpCode.MAY_HOLD.to_bytes(4)
 LOGGED: Final = frozenset(
     {FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH, FrameKind.REFUSED, FrameKind.NO_SPACE}
 )
@@ -308,8 +310,7 @@ class Client:
             if due is _ANSWER or due is _FRESH:  # inlined: many reads are released at once
                 if self.full or (due is _FRESH and self._barriers.is_waiting(number)):
                     break
-                if self._work.left <= 0:
-                    self._wait_for_work(frames)
+                if self._work.left <= 0 and self._puts_off(due, frames):
                     break
                 pending.popleft()
                 self.reads -= 1
@@ -393,7 +394,7 @@ class Client:
             if self.reads >= READS_AHEAD_MAX:
                 return False
             if not (self.pending or self.full):
-                self._wait_for_work(frames)
+                self._budget.wait(self.number, self._budget.is_costly(frames))
             self.pending.append((_ANSWER, kind, frames, 0))
             self.reads += 1
         else:
@@ -401,8 +402,15 @@ class Client:
             handler.answer(self, kind, frames)
         return True
 
-    def _wait_for_work(self, frame: bytes) -> None:
+    def _puts_off(self, due: Due, frame: bytes) -> bool:
+        """The work is spent: wait for a later turn, unless the head of ``pending`` cannot.
+
+        A contender asks about the znode that it has just created. Later it would have to list.
+        """
+        if due is _ANSWER and frame[8:12] == _MAY_HOLD:
+            return False
         self._budget.wait(self.number, self._budget.is_costly(frame))
+        return True
 
     def has_too_much_to_read(self) -> bool:
         """Whether the reads in ``pending`` could not all be answered just before a write."""

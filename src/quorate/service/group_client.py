@@ -145,9 +145,8 @@ class GroupClient(Client):
             due, kind, frames, token = self.pending[0]
             if due is Due.APPLY or self.full or self._barriers.is_waiting(token):
                 break
-            if self._work.left <= 0:  # first, or ``awaited`` would begin again in each turn
-                self._wait_for_work(frames)
-                return
+            if self._work.left <= 0 and self._puts_off(due, frames):
+                return  # before the next check, or ``awaited`` would begin again in each turn
             if kind is _READ and self._waits.keeps_waiting(self, frames):
                 return
             self._answer_head(handler)

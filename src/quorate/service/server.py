@@ -10,7 +10,8 @@ In each turn the clients' writes become one batch for the replica, committed ent
 the service, and the replies leave as one write per connection.
 
 Invariants:
-    * what a turn applied reaches clients in the same turn, or at the end of a commit wait
+    * what a turn applied reaches clients in the same turn, or at the end of a commit wait; if they
+      are thousands, in the next few turns
     * the service learns of a leadership change before it is asked for writes again
 """
 

@@ -1,4 +1,4 @@
-"""Paces the ends of sessions that own many ephemerals.
+"""Paces the ends of sessions, when these are many or own many ephemerals.
 
 An end is a few bytes in the log, but every node deletes all ephemerals of the session when it
 applies it. So a node submits further ends only while few such deletions are on their way. To end a
@@ -14,6 +14,7 @@ from quorate.service.session_tracker import SessionTracker
 from quorate.service.submissions import Submissions
 from quorate.tree.tree import Tree
 
+_EPHEMERALS_MIN: Final = 16
 PATIENCE_MS: Final = 1_000
 """How long an end counts at most: it may be parked, or its client may have come back."""
 
@@ -22,7 +23,7 @@ class SessionEnds:
     """Submits ends, at once or at a later tick.
 
     Attributes:
-        ephemerals: of the ends that are on their way; 0 only if none waits.
+        ephemerals: of the ends that are on their way, at least one each; 0 only if none waits.
     """
 
     def __init__(
@@ -32,7 +33,7 @@ class SessionEnds:
         self._tree = tree
         self._tracker = tracker
         self._submissions = submissions
-        self._ephemerals_max = max(1, ephemerals_max)
+        self._ephemerals_max = max(_EPHEMERALS_MIN, ephemerals_max)
         self._now_ms = 0
         self._submitted: list[tuple[int, int, int]] = []  # session, ephemerals, time
         self._closes: dict[int, tuple[int, bytes]] = {}  # by session: connection and request
@@ -62,12 +63,12 @@ class SessionEnds:
     def admits(self, session_id: int) -> bool:
         """Whether the end of this session may be submitted now, as it then must be."""
         session = self._tree.sessions.get(session_id)
-        count = 0 if session is None else len(session.ephemerals)
-        if count > 1:  # or it costs no more than any write
-            if self.ephemerals >= self._ephemerals_max:
-                return False
-            self._submitted.append((session_id, count, self._now_ms))
-            self.ephemerals += count
+        count = 1 if session is None else max(1, len(session.ephemerals))
+        # The holder of one lock need not wait for large sessions, only for very many.
+        if (len(self._submitted) if count == 1 else self.ephemerals) >= self._ephemerals_max:
+            return False
+        self._submitted.append((session_id, count, self._now_ms))
+        self.ephemerals += count
         return True
 
     def tick(self, passed_ms: int) -> None:

@@ -195,3 +195,17 @@ def test_descendants_in_pages_are_counted_without_a_walk(crowd, frames):
     assert len(cluster.service().tree.state.znodes.loose) < len(NAMES)
     (reply,) = client.ask(frames.request(1, OpCode.GET_ALL_CHILDREN_NUMBER, encode_buffer(b"/p")))
     assert reply.body == pack(">i", len(NAMES) + 1)
+
+
+def test_a_contender_gets_its_verdict_with_its_create(crowd, frames):
+    """Even while others wait: after the next create, the node would not know its znode."""
+    cluster, clients = crowd()
+    for client in clients[2:]:
+        client.send(frames.children(1, b"/p"))
+    for client, name in zip(clients, (b"a__lock__", b"b__lock__"), strict=False):
+        create = frames.create(1, b"/" + name, flags=3)
+        for at in range(0, len(create), 20):  # a long chunk would wait unparsed
+            client.send(create[at : at + 20])
+        client.send(frames.request(2, OpCode.MAY_HOLD, encode_buffer(b"/") + encode_buffer(name)))
+    cluster.run(1)
+    assert all(b"__lock__" in client.replies()[1].body for client in clients[:2])

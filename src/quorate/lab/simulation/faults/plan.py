@@ -37,7 +37,7 @@ READS_EVERY = 7
 """Per this many seeds, one run reads by quorum rounds, one by leases, and two retry writes."""
 ONCE_AT = (0, 4)
 ONCE_PERCENT = 50
-TURN_WORK = {12: 1, 15: 1_000, 18: 30_000}
+TURN_WORK = {12: 1, 15: 1_000, 18: 3_000}
 TURN_WORK_EVERY = 19
 """Per this many seeds, three runs have turns so short that requests wait for later ones."""
 RETRIES = (0, 4)
