@@ -42,6 +42,7 @@ from typing import Final, Protocol, TypeAlias
 
 from quorate.protocol.connection import ClientConnection, FrameKind, FrameList
 from quorate.protocol.extensions import SocketAddress
+from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import OpCode
 from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
@@ -74,7 +75,7 @@ _RECONFIG: Final = FrameKind.RECONFIG
 _READ: Final = FrameKind.READ
 _AUTH: Final = FrameKind.AUTH
 _UNDECIDED: Final = FrameKind.UNDECIDED
-_MAY_HOLD: Final = OpCode.MAY_HOLD.to_bytes(4)
+_MAY_HOLD: Final = INT.pack(OpCode.MAY_HOLD)
 LOGGED: Final = frozenset(
     {FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH, FrameKind.REFUSED, FrameKind.NO_SPACE}
 )

@@ -320,7 +320,7 @@ class Connections:
                     client.out_bytes = 0
         self.dirty.clear()
         if later:
-            self.dirty += later
+            self.dirty.extend(later)
         if self._full or self.full_before:
             self.full_before, self._full = self._full, []
         return writes

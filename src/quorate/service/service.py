@@ -183,6 +183,7 @@ class ClientService(RequestHandler):
                 client.take_in(FrameKind.DENIED, frames, self)
             elif (kind is _READ or kind is _PING) and client.is_idle:
                 self.answer(client, kind, frames)
+                continue  # that has counted its work
             elif kind is _READ and client.may_wait:
                 client.wait_for_barrier(frames)
             elif kind is _WRITES and (
@@ -257,6 +258,7 @@ class ClientService(RequestHandler):
             elif kind is _PING and client.queries is not None:
                 self.connections.answer_ping_early(client, client.queries)
             elif kind is _PING:
+                self._work.left -= _FRAME_WORK
                 client.notify(REPLY_HEADER.pack(REPLY_SIZE, _PING_XID, self.tree.zxid, _OK))
             else:
                 self.requests.answer(client, kind, frame, session)

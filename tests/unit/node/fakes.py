@@ -51,6 +51,7 @@ class FakeTurn:
     membership: tuple[Any, ...] = ()
     reconfig_requests: list[Any] = field(default_factory=list)
     again: bool = False
+    is_spent: bool = False
     fatal: str | None = None
 
 

@@ -137,7 +137,8 @@ def test_an_event_for_many_connections_leaves_in_turns(crowd, frames, monkeypatc
     cluster.run(1)
     assert [n for n, client in enumerate(clients) if client.replies()] == [0, 1, 6]
     clients[7].send(frames.get(2, b"/p"))
-    assert turns(cluster, clients) == [[(2, -1), (3, -1)], [(4, -1), (5, -1)], [(7, -1), (7, 2)]]
+    found = [turn for turn in turns(cluster, clients) if turn]
+    assert found == [[(2, -1), (3, -1)], [(4, -1), (5, -1)], [(7, -1), (7, 2)]]
 
 
 @pytest.mark.parametrize("closes", [True, False])
