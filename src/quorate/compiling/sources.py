@@ -38,7 +38,7 @@ CHECKSUMS = "checksums.txt"
 
 COMPILED_PARTS = (
     *("consensus", "protocol", "replication", "service", "storage", "tree"),
-    *("node/listeners/clients", "node/driver", "node/admin/measures"),
+    *("node/listeners/clients", "node/driver", "node/clock", "node/admin/measures"),
     *("node/disk/latency_watch", "node/disk/log_thread"),
     *("node/peers/link", "node/peers/network", "node/peers/write_now", "node/security/transport"),
     *("recording/credentials", "recording/recorded_server", "recording/tape"),

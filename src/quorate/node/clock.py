@@ -13,12 +13,13 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from quorate.events import CLOCK_PRETENDED
 
 CLOCK_VARIABLE = "QUORATE_TEST_CLOCK"
 
-_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC_RAW", 0))
+_CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC_RAW", 0))
 
 
 class Clock:

@@ -381,6 +381,41 @@ def test_the_pacer_runs_one_step_a_round_in_order() -> None:
     run(story)
 
 
+def test_a_handshake_that_has_begun_ends_before_a_burst_of_new_ones(
+    authority: DevAuthority,
+) -> None:
+    """Then its records pass however they are cut: several in a chunk, and one in two."""
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    context = client_context(authority, authority.client())
+
+    async def story() -> None:
+        client = context.wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
+        listener, others = Listener(authority), []
+        near, far = socket.socketpair()
+        with near, far:
+            transport, protocol = Gone(near), listener.connect()
+            transport.get_write_buffer_size = int
+            protocol.connection_made(transport)
+            with pytest.raises(ssl.SSLWantReadError):
+                client.do_handshake()
+            protocol.data_received(outgoing.read())
+            for _ in range(10):
+                listener.security._pacer.run(lambda: others.append(1))
+            await asyncio.sleep(0)
+            incoming.write(far.recv(1 << 16))
+            for part in (b"a", b"b", b"c"):
+                client.write(part)
+            sent = outgoing.read()
+            protocol.data_received(sent[:-1])
+            await asyncio.sleep(0)
+            protocol.data_received(sent[-1:])
+            assert [each[2] for each in listener.server.named("client_received")] == [b"ab", b"c"]
+            assert not others
+            protocol.connection_lost(None)
+
+    run(story)
+
+
 def test_every_reason_has_a_message() -> None:
     """Reasons that we know have sentences, others are passed on, and none is empty."""
     error = ssl.SSLError(1, "[SSL: SOMETHING_NEW] something new")

@@ -14,11 +14,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Sequence
 from typing import Final
 
 _PARTS_MAX: Final = 256  # well below IOV_MAX
-_NO_DESCRIPTOR: Final = -1
+_SECURED: Final = -2  # -1 is that of a closed socket
 _JOIN_BYTES_MAX: Final = 16 << 10
 """Up to this size, copying the parts together costs less than a vectored write."""
 _write: Final = os.write
@@ -26,6 +25,9 @@ _write: Final = os.write
 
 def write_one(transport: asyncio.Transport, descriptor: int, data: bytes) -> None:
     """``write_now`` for a single part."""
+    if descriptor == _SECURED:
+        transport.write(data)
+        return
     if transport.is_closing():
         return
     if descriptor >= 0 and transport.get_write_buffer_size() == 0:
@@ -39,7 +41,7 @@ def write_one(transport: asyncio.Transport, descriptor: int, data: bytes) -> Non
     transport.writelines((data,))
 
 
-def write_now(transport: asyncio.Transport, descriptor: int, parts: Sequence[bytes]) -> None:
+def write_now(transport: asyncio.Transport, descriptor: int, parts: list[bytes]) -> None:
     """Send the parts over an open transport; ``descriptor`` is what ``descriptor_of`` gave for it.
 
     Errors are not raised: the transport meets them itself and loses its connection.
@@ -64,7 +66,7 @@ def write_now(transport: asyncio.Transport, descriptor: int, parts: Sequence[byt
 def descriptor_of(transport: asyncio.Transport) -> int:
     """The file descriptor to write to; negative when only the transport may write."""
     if transport.get_extra_info("ssl_object") is not None:
-        return _NO_DESCRIPTOR
+        return _SECURED
     return socket_of(transport)
 
 

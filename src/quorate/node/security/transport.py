@@ -38,6 +38,10 @@ _RECORD_BYTES_MAX: Final = 16 << 10
 _WRITE_BYTES: Final = 256 << 10
 _EARLY_BYTES_MAX: Final = 64 << 10
 _LINGER_SECONDS: Final = 0.5
+_URGENT_STEPS: Final = 3
+"""So many steps after its first, a handshake goes ahead of new ones. Otherwise a burst that
+outlasts the time limit would begin every handshake and finish none.
+"""
 _NOBODY: Final = asyncio.Protocol()
 
 _FIRST: Final = 0
@@ -56,9 +60,12 @@ class Pacer:
         self._steps: deque[Callable[[], None]] = deque()
         self._is_armed = False
 
-    def run(self, step: Callable[[], None]) -> None:
-        """Queue a step."""
-        self._steps.append(step)
+    def run(self, step: Callable[[], None], *, is_urgent: bool = False) -> None:
+        """Queue a step; an urgent one goes first."""
+        if is_urgent:
+            self._steps.appendleft(step)
+        else:
+            self._steps.append(step)
         self._arm()
 
     def _arm(self) -> None:
@@ -97,7 +104,7 @@ class TlsOptions(NamedTuple):
 
 
 class TlsProtocol(asyncio.Protocol):
-    """The protocol of the raw socket, and the transport of ``inner``.
+    """The protocol of the raw socket and the transport of ``inner``.
 
     It does not inherit from ``asyncio.Transport``, because a compiled class cannot inherit slots.
     """
@@ -121,6 +128,7 @@ class TlsProtocol(asyncio.Protocol):
         self._early_bytes = 0
         self._is_closing = False
         self._is_paced = False
+        self._steps = 0
         self._is_ended = False
         self._timeout: asyncio.TimerHandle | None = None
         self._host = ""
@@ -166,6 +174,7 @@ class TlsProtocol(asyncio.Protocol):
         if exc is not None and self._state in (_FIRST, _HANDSHAKING) and not self._is_port_probe():
             self._report_refusal(f"it dropped the connection in the TLS handshake ({exc})")
         self._state = _DEAD
+        self._is_closing = True
         self._early.clear()
         self._stop_clock()
         inner, self._inner = self._inner, _NOBODY
@@ -218,7 +227,7 @@ class TlsProtocol(asyncio.Protocol):
 
     def write(self, data: bytes) -> None:
         """Send, now if possible."""
-        if self.is_closing() or not data:
+        if self._is_closing or not data:  # ``write_one`` asks the raw transport
             return
         if self._state == _OPEN:
             self._encrypt(data)
@@ -267,7 +276,10 @@ class TlsProtocol(asyncio.Protocol):
             self._handshake()
         elif not self._is_paced:
             self._is_paced = True
-            self._options.pacer.run(self._paced_handshake)
+            self._options.pacer.run(
+                self._paced_handshake, is_urgent=0 < self._steps <= _URGENT_STEPS
+            )
+            self._steps += 1
 
     def _paced_handshake(self) -> None:
         self._is_paced = False
