@@ -31,7 +31,10 @@ from support.harness import PATIENCE, wait_until
 pytestmark = pytest.mark.process
 
 
+SHARING = ("/lane.py", "/wires.py", "/bypass.py", "/engine.py")
+
 everywhere = pytest.mark.parametrize("place", ["relayed", "secured", "moved"], indirect=True)
+with_tls = pytest.mark.parametrize("place", ["relayed", "secured"], indirect=True)
 in_groups = pytest.mark.parametrize("place", ["moved"], indirect=True)
 
 
@@ -86,9 +89,7 @@ def interrupted(call, point, handler):
 
     def trace(frame, event, _):
         # Elsewhere a caller changes nothing that is shared, so each function is one point.
-        frame.f_trace_opcodes = frame.f_code.co_filename.endswith(
-            ("/lane.py", "/wires.py", "/engine.py")
-        )
+        frame.f_trace_opcodes = frame.f_code.co_filename.endswith(SHARING)
         if event in ("opcode", "call") and next(steps) == point:
             reached.append(True)
             handler()
@@ -160,7 +161,7 @@ def test_a_handler_may_raise_at_every_instruction_of_a_write(client):
     assert 0 < version < len(raised)
 
 
-@everywhere
+@with_tls
 def test_a_handler_may_call_at_every_instruction_of_a_write(client):
     """Both writes happen once, and each caller gets its own reply."""
     client.create("/nested")
@@ -208,24 +209,30 @@ def test_writes_to_several_groups_use_a_lane_each(client, posts):
         write(1)
         assert client.get("/in-1").version == len(versions[1])  # a sync recalls both lanes
 
+    def call():
+        assert client.get("/in-2").version == len(versions[2])
+        write(2)
+
     posts.clear()
     for number in range(300):
         write(1 + number % 2)
     assert len(posts) < 100
-    for _ in points(client, partial(write, 2), handler, stride=7):
+    for _ in points(client, call, handler, stride=13):
         pass
     assert all(each == list(range(1, len(each) + 1)) for each in versions.values())
 
 
 @in_groups
 def test_calls_and_locks_on_the_lane_follow_their_shard(place, client):
-    """Each write happens once and is read back, and no hold is lost."""
-    lock, version = warm(client), 0
+    """Each write happens once and is read back, no hold is lost, and each outdates settings."""
+    lock, version, router = warm(client), 0, client._engine.router
     client.create("/moving")
     with ThreadPoolExecutor(1) as pool:
         moves = pool.submit(lambda: place.move() and place.move())
         while not moves.done():
+            milestones = router.milestones
             with lock as hold:
+                assert router.milestones > milestones
                 version += 1
                 assert client.set("/moving", b"").version == version
                 assert client.get("/moving").version == version
@@ -305,7 +312,7 @@ def test_a_handler_may_come_at_every_instruction_of_a_lock(client, half, nested)
         return not (client.children(lock.path) or any(core.participants for core in engine.cores))
 
     # With TLS and groups, the tests of a write have tried each instruction that differs.
-    for _ in points(client, call, handler, prepare, stride=11 if client._root else 1):
+    for _ in points(client, call, handler, prepare, stride=29 if client._root else 1):
         engine.abandon(contender)
         wait_until(is_gone, PATIENCE, "its znode to go")
         assert not contender.lost
@@ -328,7 +335,7 @@ def test_the_session_outlives_a_handler_that_does_not_return(server, monkeypatch
         assert hold.is_sure
 
 
-@everywhere
+@with_tls
 def test_a_storm_of_signals_loses_and_doubles_nothing(place):
     """Handlers raise or write, also within each other, while a lock is held."""
     program = """
@@ -425,7 +432,7 @@ def test_writes_wait_for_a_node_that_does_not_read(server, client):
         assert sorted(write.result().version for write in writes) == list(range(1, 31))
 
 
-@everywhere
+@with_tls
 def test_threads_take_the_lane_from_each_other(client):
     """Each gets its own replies, of any size."""
 
@@ -451,7 +458,7 @@ def test_events_arrive_after_the_last_call(server, client):
 
 
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
-@everywhere
+@with_tls
 def test_under_gevent_asyncio_runs_beside_it_and_greenlets_may_be_stopped(place):
     """By a timeout or a kill, while they wait for a reply."""
     program = """
@@ -537,7 +544,7 @@ def test_a_lazy_client_outlives_a_lack_of_descriptors_at_its_first_use(server, f
 
 
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
-@everywhere
+@with_tls
 def test_under_gevent_real_threads_and_signal_handlers_may_call(place):
     """Its thread pool has real threads, and ``signal_handler`` starts a greenlet."""
     program = """

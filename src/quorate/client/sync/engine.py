@@ -120,8 +120,8 @@ class Engine(Environment):
         request.future = outcome
         if lane := self._lane(request):
             try:
-                if lane.call(request):
-                    return outcome.result() if outcome.done() else self._wait_for_core(outcome)
+                if (answer := lane.call(request)) is not None:
+                    return answer[0] if answer else self._wait_for_core(outcome)
             except BaseException:
                 if not outcome.done():
                     self._post(self._driver.give_up, request)

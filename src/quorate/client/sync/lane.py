@@ -41,7 +41,7 @@ from __future__ import annotations
 import select
 from collections.abc import Callable, Iterator
 from types import BuiltinFunctionType
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from quorate.client.clock import now_ms
 from quorate.client.core.contender import ContenderCore
@@ -50,6 +50,8 @@ from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Position, Shortcut
 from quorate.client.sync.loop_thread import LoopThread, WakeupSocket
 from quorate.client.sync.wires import Steps, Wire
+
+T = TypeVar("T")
 
 REPLY_WAIT_MS: Final = 50
 """How long a caller waits for bytes before it leaves its request to the client's thread."""
@@ -118,10 +120,10 @@ class Lane:
         # Do not reuse gevent's poll object: it crashes the process if another OS thread uses it.
         self._poll = self._new_poll() if isinstance(select.poll, BuiltinFunctionType) else None
 
-    def call(self, request: Request[Any]) -> bool:
-        """Try to send a request from the calling thread; False means that nothing was sent.
+    def call(self, request: Request[T]) -> tuple[T] | tuple[()] | None:
+        """Try to send a request from the calling thread; None means that nothing was sent.
 
-        After True, the request has its result or will get it from the client's thread.
+        The tuple has the request's value. It is empty if the result goes to ``request.future``.
         """
         last, sent_ms = self.last, now_ms()
         at = last.commits[0]
@@ -129,15 +131,15 @@ class Lane:
         exchange = Exchange(request, self.shortcut.encode(at, request), sent_ms)
         frame = self._send(last, exchange, 1, request.due_ms)
         if frame is None:
-            return False
+            return None
         answer = self.shortcut.decode(at, request, frame, sent_ms, now_ms())
         if answer is None or not self._commit(exchange, answer[0]):
             self._loop.call_soon_threadsafe(_nothing)  # any post recalls the lane
         elif answer[2] is None:
-            request.future.set_result(answer[1])
+            return (answer[1],)
         else:
             request.future.set_exception(answer[2])
-        return True
+        return ()
 
     def acquire(self, contender: ContenderCore, due_ms: int | None) -> bool | None:
         """Try to take a lock from the calling thread; return True if it is now held.

@@ -311,7 +311,8 @@ class SocketLink:
             self._loop.writers[self.descriptor] = self._flush
         else:
             self._loop.writers.pop(self.descriptor, None)
-        self._note_congestion()
+        if self._unsent or self._is_congested:
+            self._note_congestion()
 
     def _note_congestion(self) -> None:
         limit_bytes = _CONGESTED_BYTES // 4 if self._is_congested else _CONGESTED_BYTES
