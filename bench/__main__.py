@@ -14,7 +14,7 @@ from command_line import dispatch
 
 COMMANDS = {
     "compare": "10 min    throughput, latency, CPU, memory of quorate, ZooKeeper, etcd, Redis",
-    "programs": "4 min     Python programs: quorate's clients, kazoo, aetcd, redis-py",
+    "programs": "6 min     Python programs with TLS: quorate's clients, kazoo, aetcd, redis-py",
     "inserts": "90 s      multi, listings and watches as ClickHouse uses them, beside ZooKeeper",
     "large-tree": "4 min     CPU, memory and pauses with 1,000,000 znodes",
     "goals": "4 min     only the rows of compare that have a goal",
@@ -33,6 +33,7 @@ COMMANDS = {
     "page": "1 s       regenerate that page and the README's figures from bench/results",
     "against": "2 min     this checkout against another: is a change faster?",
     "installed": "2 min     an installed node against this checkout",
+    "plain-install": "30 s      the CPU of nodes that are not compiled and have no uvloop",
     "objects": "1 min     objects in an embedded member, beside PySyncObj",
     "object-costs": "2 min     CPU of a command in a node; pauses of an upgrade of 100,000 objects",
     "user-classes": "90 s      the rate of a user's class in a runner, against that in the nodes",

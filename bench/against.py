@@ -33,12 +33,14 @@ FIGURES: dict[str, Callable[[Sample], float]] = {
 }
 
 
-def start(stack: ExitStack, directory: Path, source: Path | None, keys: int = 0) -> System:
+def start(
+    stack: ExitStack, directory: Path, source: Path | None, keys: int = 0, **environ: str
+) -> System:
     """Three warm nodes with a tree of ``keys``; of another checkout, if there is a source."""
     system = stack.enter_context(cluster("quorate", directory))
     assert isinstance(system, Quorate)
     for node in system.cluster.nodes.values() if source else ():
-        node.environ = {"PYTHONPATH": str(source)}
+        node.environ = {"PYTHONPATH": str(source), **environ}
     system.start()
     system.wait_settled()
     warm_up(system, keys)

@@ -13,16 +13,17 @@ import random
 import sys
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cache
 from time import monotonic
 from typing import Any, NamedTuple
 
+from credentials import Credentials
 from keys import VALUE_BYTES, key_name
-from libraries import LIBRARIES, Calls
+from libraries import LIBRARIES, Calls, Target
 
 HOLD_SECONDS = 20e-6
-"""A lock that others want is held for this long, so that two holders would overlap."""
+"""A lock is held for this long, so that two holders would overlap."""
 
 
 class Job(NamedTuple):
@@ -31,11 +32,15 @@ class Job(NamedTuple):
     library: str
     host: str
     port: int
+    credentials: Sequence[str]
     work: str
     tasks: int
     prefers_asyncio: bool
-    is_contended: bool
     keys: int
+
+    @property
+    def target(self) -> Target:
+        return self.host, self.port, Credentials(*self.credentials)
 
 
 @cache
@@ -73,11 +78,10 @@ class Record:
 
     def hold(self) -> None:
         """The work under a lock."""
-        if self._job.is_contended:
-            entered = monotonic()
-            while (now := monotonic()) < entered + HOLD_SECONDS:
-                pass
-            self.holds.append((entered, now))
+        entered = monotonic()
+        while (now := monotonic()) < entered + HOLD_SECONDS:
+            pass
+        self.holds.append((entered, now))
 
     def done(self, started: float) -> float:
         """Note that a call has ended, and return the time."""
@@ -103,7 +107,7 @@ def check_counted(answers: list[int]) -> None:
 
 def call_blocking(job: Job, calls: Calls, record: Record) -> None:
     def lock() -> None:
-        with calls.lock:
+        with calls.lock():
             record.hold()
 
     call: Callable[[], Any] = {
@@ -138,7 +142,7 @@ async def call_in_tasks(job: Job) -> dict[str, Any]:
         await calls.set(record.key(), record.value)
 
     async def lock() -> None:
-        async with calls.lock:
+        async with calls.lock():
             record.hold()
 
     async def command() -> None:
@@ -151,7 +155,7 @@ async def call_in_tasks(job: Job) -> dict[str, Any]:
             now = record.done(now)
 
     call = {"get": get, "set": set_, "lock": lock, "command": command}[job.work]
-    async with LIBRARIES[job.library].asyncio(job.host, job.port) as calls:
+    async with LIBRARIES[job.library].asyncio(*job.target) as calls:
         record = Record(job)
         if job.tasks > 1:  # a pool opens its connections
             await asyncio.gather(*(call() for _ in range(job.tasks)))
@@ -165,7 +169,7 @@ def run(job: Job) -> dict[str, Any]:
     library = LIBRARIES[job.library]
     if library.asyncio and (job.prefers_asyncio or not library.blocking):
         return asyncio.run(call_in_tasks(job))
-    with library.blocking(job.host, job.port) as calls:
+    with library.blocking(*job.target) as calls:
         record = Record(job)
         record.wait_for_start()
         (call_ahead if job.tasks > 1 else call_blocking)(job, calls, record)

@@ -128,7 +128,7 @@ def in_virtual_time(description: str | None, seeds: int) -> argparse.ArgumentPar
 def side_by_side(
     description: str | None, systems: Iterable[str] = SYSTEMS
 ) -> argparse.ArgumentParser:
-    """A parser for comparisons that use ``warm_clusters`` and ``turns``."""
+    """A parser for comparisons that keep all clusters up, and use ``turns``."""
     made = comparison(description, systems)
     add = made.add_argument
     add("--rotations", type=positive(int), default=3)
@@ -211,15 +211,12 @@ def cluster(
 
 
 @contextmanager
-def warm_clusters(
-    args: argparse.Namespace, keys: int, options: Iterable[str] = ()
-) -> Iterator[dict[str, System]]:
-    """A cluster of each system, all up at once, with a tree of ``keys``; options are quorate's."""
+def warm_clusters(args: argparse.Namespace, keys: int) -> Iterator[dict[str, System]]:
+    """A cluster of each system, all up at once, with a tree of ``keys``."""
     with ExitStack() as stack:
         systems = {}
         for name in args.systems:
-            made = cluster(name, args.dir, 3, options if name == "quorate" else ())
-            system = systems[name] = stack.enter_context(made)
+            system = systems[name] = stack.enter_context(cluster(name, args.dir))
             for number in system.numbers:
                 system.spawn(number)
         for system in systems.values():

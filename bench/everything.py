@@ -26,7 +26,7 @@ from command_line import parser
 
 PARTS = {  # and the options of a quick run
     compare: "--quick",
-    programs: "--seconds 0.4",
+    programs: "--seconds 0.4 --rotations 3",
     inserts: "--seconds 1",
     large_tree: "--passes 2",
     tenfold: "--rotations 1",

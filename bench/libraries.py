@@ -1,8 +1,8 @@
 """The same four calls in each Python client library, for `programs`.
 
-A function here connects to one node and yields ``Calls``. Libraries keep their default settings.
-Every write to Redis is followed by ``WAIT 1`` in the same packet. A library is imported only by the
-process that measures it.
+A function here connects to one node of ``secured.py``, logs in, and yields ``Calls``. Libraries
+keep their default settings, except that redis-py's waiters poll more often. Every write to Redis
+but the release of a lock is followed by ``WAIT 1``. A library is imported only where it is used.
 """
 
 # ruff: noqa: PLC0415
@@ -12,12 +12,21 @@ import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 
-LOCK, COUNTER = "/locks/measured", "/counter"
+from credentials import USER, Credentials
+
+Target = tuple[str, int, Credentials]
+"""A host, a port, and what a client needs there."""
+
+LOCK, COUNTER = "/app/lock", "/app/counter"
 PATIENCE_SECONDS = 60
 LEASE_SECONDS = 3_600
 """Longer than a run: aetcd never revokes the lease of a lock, and expiry would load etcd later."""
+POLL_SECONDS = 0.001
+"""With its default of 0.1, one of redis-py's processes keeps the lock while the others sleep."""
 SCRIPT = "return redis.call('INCR', KEYS[1])"
 SCRIPT_SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
 WAIT = ("WAIT", 1, PATIENCE_SECONDS * 1000)
@@ -29,69 +38,102 @@ class Calls(NamedTuple):
     get: Callable[[str], Any] | None = None
     """Returns the value."""
     set: Callable[[str, bytes], Any] | None = None
-    lock: Any = None
-    """A context manager."""
+    lock: Callable[[], Any] | None = None
+    """Returns a context manager."""
     command: Callable[[], Any] | None = None
     """Adds one to a counter on the server, and returns its value."""
     begin_set: Callable[[str, bytes], Any] | None = None
     """Without asyncio: returns at once, with a result that has a blocking ``get``."""
 
 
+def to_quorate(connect: Callable[..., Any], host: str, port: int, login: Credentials) -> Any:
+    from quorate import Sasl
+
+    return connect(f"{host}:{port}", tls=login.context(), auth=Sasl(USER, login.password))
+
+
 @contextmanager
-def quorate_blocking(host: str, port: int) -> Iterator[Calls]:
-    import quorate
+def quorate_blocking(*target: *Target) -> Iterator[Calls]:
+    from quorate import CREATOR_ACL, connect_sync
     from quorate.objects.shipped import Counter
 
-    with quorate.connect_sync(f"{host}:{port}") as client:
-        add = client.object(COUNTER, Counter).add
-        yield Calls(lambda key: client.get(key).data, client.set, client.lock(LOCK), add)
+    with to_quorate(connect_sync, *target) as client:
+        add = client.object(COUNTER, Counter, acl=CREATOR_ACL).add
+        lock = partial(client.lock, LOCK, acl=CREATOR_ACL)
+        yield Calls(lambda key: client.get(key).data, client.set, lock, add)
 
 
 @asynccontextmanager
-async def quorate_asyncio(host: str, port: int) -> AsyncIterator[Calls]:
-    import quorate
+async def quorate_asyncio(*target: *Target) -> AsyncIterator[Calls]:
+    from quorate import CREATOR_ACL, connect
     from quorate.objects.shipped import SharedCounter
 
     async def get(key: str) -> bytes:
         return (await client.get(key)).data
 
-    async with quorate.connect(f"{host}:{port}") as client:
-        yield Calls(get, client.set, client.lock(LOCK), client.object(COUNTER, SharedCounter).add)
+    async with to_quorate(connect, *target) as client:
+        add = client.object(COUNTER, SharedCounter, acl=CREATOR_ACL).add
+        yield Calls(get, client.set, partial(client.lock, LOCK, acl=CREATOR_ACL), add)
 
 
 @contextmanager
-def kazoo(host: str, port: int) -> Iterator[Calls]:
+def to_zookeeper(host: str, port: int, login: Credentials) -> Iterator[Any]:
     from kazoo.client import KazooClient
+    from kazoo.security import make_acl
 
-    client = KazooClient(f"{host}:{port}")
+    client = KazooClient(
+        f"{host}:{port}",
+        use_ssl=True,
+        ca=login.ca,
+        certfile=login.cert,
+        keyfile=login.key,
+        sasl_options={"mechanism": "DIGEST-MD5", "username": USER, "password": login.password},
+        default_acl=[make_acl("sasl", USER, all=True)],
+    )
     client.start(PATIENCE_SECONDS)
     try:
-        lock = client.Lock(LOCK)
-        yield Calls(lambda key: client.get(key)[0], client.set, lock, begin_set=client.set_async)
+        client.exists("/")  # ``start`` returns before the login
+        yield client
     finally:
         client.stop()
         client.close()
 
 
-@asynccontextmanager
-async def aetcd(host: str, port: int) -> AsyncIterator[Calls]:
+@contextmanager
+def kazoo(*target: *Target) -> Iterator[Calls]:
+    with to_zookeeper(*target) as client:
+        lock = client.Lock(LOCK)  # a new one would ask for its parent again
+        yield Calls(
+            lambda key: client.get(key)[0], client.set, lambda: lock, begin_set=client.set_async
+        )
+
+
+def to_etcd(host: str, port: int, login: Credentials) -> Any:
+    """The library has no setting for TLS, so this replaces the function that makes its channel."""
     import aetcd
+    import grpc
 
-    class Lock:
-        """aetcd's own ``async with`` enters the block without the lock after ten seconds."""
+    files = (Path(file).read_bytes() for file in (login.ca, login.key, login.cert))
+    tls = grpc.ssl_channel_credentials(*files)
+    aetcd.rpc.insecure_channel = partial(grpc.aio.secure_channel, credentials=tls)
+    return aetcd.Client(host, port, USER, login.password, options={"grpc.enable_http_proxy": 0})
 
-        async def __aenter__(self) -> None:
-            assert await lock.acquire(timeout=PATIENCE_SECONDS)
 
-        async def __aexit__(self, *_: object) -> None:
-            assert await lock.release()
+@asynccontextmanager
+async def aetcd(*target: *Target) -> AsyncIterator[Calls]:
+    @asynccontextmanager
+    async def lock() -> AsyncIterator[None]:
+        """Its own ``async with`` enters the block without the lock after ten seconds."""
+        made = client.lock(LOCK.encode(), ttl=LEASE_SECONDS)
+        assert await made.acquire(timeout=PATIENCE_SECONDS)
+        yield
+        assert await made.release()
 
     async def get(key: str) -> bytes:
         return (await client.get(key.encode(), serializable=True)).value
 
-    async with aetcd.Client(host, port, options={"grpc.enable_http_proxy": 0}) as client:
-        lock = client.lock(LOCK.encode(), ttl=LEASE_SECONDS)
-        yield Calls(get, lambda key, value: client.put(key.encode(), value), Lock())
+    async with to_etcd(*target) as client:
+        yield Calls(get, lambda key, value: client.put(key.encode(), value), lock)
 
 
 def replicated(answers: list[Any]) -> Any:
@@ -107,74 +149,66 @@ def with_wait(client: Any, *command: Any) -> Any:
     return pipeline.execute_command(*command).execute_command(*WAIT).execute()
 
 
-def take(lock: Any, token: bytes) -> Any:
-    """The command with which redis-py's lock is acquired, with WAIT."""
-    return with_wait(lock.redis, "SET", lock.name, token, "NX", "PX", lock.timeout * 1000)
-
-
-def give_back(lock: Any, token: bytes) -> Any:
-    """The command with which it is released."""
-    return with_wait(lock.redis, "EVALSHA", lock.lua_release.sha, 1, lock.name, token)
+def to_redis(connect: Callable[..., Any], host: str, port: int, login: Credentials) -> Any:
+    files = {"ssl_ca_certs": login.ca, "ssl_certfile": login.cert, "ssl_keyfile": login.key}
+    return connect(host=host, port=port, username=USER, password=login.password, ssl=True, **files)
 
 
 @contextmanager
-def redis_blocking(host: str, port: int) -> Iterator[Calls]:
+def redis_blocking(*target: *Target) -> Iterator[Calls]:
     import redis
 
-    class Lock(redis.lock.Lock):
-        def do_acquire(self, token: bytes) -> bool:
-            return bool(replicated(take(self, token)))
+    @contextmanager
+    def lock() -> Iterator[None]:
+        with client.lock(LOCK, timeout=LEASE_SECONDS, sleep=POLL_SECONDS):
+            assert client.execute_command(*WAIT)
+            yield
 
-        def do_release(self, expected_token: bytes) -> None:
-            assert replicated(give_back(self, expected_token))
-
-    with redis.Redis(host, port) as client:
-        for script in (SCRIPT, Lock.LUA_RELEASE_SCRIPT):
-            client.script_load(script)
+    with to_redis(redis.Redis, *target) as client:
+        client.script_load(SCRIPT)
         yield Calls(
             client.get,
             lambda key, value: replicated(with_wait(client, "SET", key, value)),
-            Lock(client, LOCK, timeout=LEASE_SECONDS),
+            lock,
             lambda: replicated(with_wait(client, "EVALSHA", SCRIPT_SHA, 1, COUNTER)),
         )
 
 
 @asynccontextmanager
-async def redis_asyncio(host: str, port: int) -> AsyncIterator[Calls]:
+async def redis_asyncio(*target: *Target) -> AsyncIterator[Calls]:
     """Its pool gives each task a connection; WAIT blocks one."""
-    import redis.asyncio.lock
+    import redis.asyncio
 
-    class Lock(redis.asyncio.lock.Lock):
-        async def do_acquire(self, token: bytes) -> bool:
-            return bool(replicated(await take(self, token)))
-
-        async def do_release(self, expected_token: bytes) -> None:
-            assert replicated(await give_back(self, expected_token))
+    @asynccontextmanager
+    async def lock() -> AsyncIterator[None]:
+        async with client.lock(LOCK, timeout=LEASE_SECONDS, sleep=POLL_SECONDS):
+            assert await client.execute_command(*WAIT)
+            yield
 
     async def write(*command: Any) -> Any:
         return replicated(await with_wait(client, *command))
 
-    async with redis.asyncio.Redis(host=host, port=port) as client:
-        for script in (SCRIPT, Lock.LUA_RELEASE_SCRIPT):
-            await client.script_load(script)
+    async with to_redis(redis.asyncio.Redis, *target) as client:
+        await client.script_load(SCRIPT)
         yield Calls(
             client.get,
             lambda key, value: write("SET", key, value),
-            Lock(client, LOCK, timeout=LEASE_SECONDS),
+            lock,
             lambda: write("EVALSHA", SCRIPT_SHA, 1, COUNTER),
         )
 
 
 @asynccontextmanager
-async def redis_streams(host: str, port: int) -> AsyncIterator[Calls]:
+async def redis_streams(host: str, port: int, login: Credentials) -> AsyncIterator[Calls]:
     """The script without a library: fixed bytes on an asyncio stream for each task."""
     request = f"EVALSHA {SCRIPT_SHA} 1 {COUNTER}\r\n{' '.join(map(str, WAIT))}\r\n".encode()
     idle: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
+    tls = login.context()
 
     async def connect() -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        reader, writer = await asyncio.open_connection(host, port)
-        stack.callback(writer.close)
-        writer.write(f'SCRIPT LOAD "{SCRIPT}"\r\n'.encode())
+        reader, writer = await asyncio.open_connection(host, port, ssl=tls)
+        stack.callback(writer.transport.abort)
+        writer.write(f'AUTH {USER} {login.password}\r\nSCRIPT LOAD "{SCRIPT}"\r\n'.encode())
         await reader.readuntil(f"{SCRIPT_SHA}\r\n".encode())
         return reader, writer
 
@@ -194,14 +228,15 @@ class Library(NamedTuple):
 
     system: str
     distribution: str
-    blocking: Callable[[str, int], Any] | None
-    asyncio: Callable[[str, int], Any] | None
+    blocking: Callable[..., Any] | None
+    asyncio: Callable[..., Any] | None
 
 
 LIBRARIES = {
     "quorate": Library("quorate", "", quorate_blocking, quorate_asyncio),
-    "kazoo": Library("zookeeper", "kazoo", kazoo, None),
-    "aetcd": Library("etcd", "aetcd", None, aetcd),
+    "quorate, 2 groups": Library("quorate", "", quorate_blocking, None),
     "redis-py": Library("redis", "redis", redis_blocking, redis_asyncio),
     "Redis, no library": Library("redis", "", None, redis_streams),
+    "kazoo": Library("zookeeper", "kazoo", kazoo, None),
+    "aetcd": Library("etcd", "aetcd", None, aetcd),
 }

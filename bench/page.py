@@ -82,7 +82,8 @@ def saved(subject: str) -> Results | None:
 def section(subject: str) -> str:
     """Write the plots of one subject, and return its section as Markdown."""
     if subject == "headline":
-        return headline.text(*map(saved, ("compare", "programs", "failover"))) or NO_RESULTS
+        servers = headline.renewed(saved("compare"), saved("goals"))
+        return headline.text(servers, saved("programs"), saved("failover")) or NO_RESULTS
     results = saved(subject)
     if results is None:
         return NO_RESULTS

@@ -1,11 +1,11 @@
 """What Python programs get: quorate's clients beside kazoo on ZooKeeper, aetcd and redis-py.
 
-Each system has three durable nodes and a tree of 100,000 keys, as in `compare`. All are up together
+Each system has three durable nodes, with TLS on every link, a login and ACLs. All are up together
 and take each row in turn. Every client talks to the leader (Redis: the primary), from a process of
-its own.
+its own. The blocking client also runs on two groups, of which the second owns the paths.
 
 Rows:
-  get, set      a random key of 128 bytes; get is answered from the node's own state
+  get, set      128 bytes, in one of --keys keys; get is answered from the node's own state
   lock          lock and unlock. Among 8 processes, no two may hold it at the same time
   command       add one to a replicated counter; Redis: a script
 Loads:
@@ -22,15 +22,18 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import ExitStack
 from importlib import metadata
 from itertools import pairwise
+from pathlib import Path
 from typing import NamedTuple
 
 import caller
+import headline
 import machine
 from command_line import (
     Progress,
@@ -41,15 +44,13 @@ from command_line import (
     side_by_side,
     turns,
     wait_calm,
-    warm_clusters,
 )
-from keys import KEYS
 from libraries import LIBRARIES
 from results import Row, quantile
+from secured import SECURED, Secured
 from systems import Quorate, System
 
 from support.harness import environment
-from support.ports import HOST
 
 
 class Callers(NamedTuple):
@@ -73,10 +74,9 @@ WORKS = {
     "command": ("object command", ("blocking", "asyncio", "64-tasks")),
 }
 """The title and the loads of each."""
-OPTIONS = ("--objects", "quorate.objects.shipped:Counter")
-WARMUP_SHARE = 0.25
-FIRST_TURN_SHARE = 1 / 8
-"""Of a system's warm-up, for each row: a JVM has not yet compiled what locks need."""
+WARMUP_SHARE = 0.1
+FIRST_TURN_SHARE = 1 / 3
+"""Of a system's warm-up, for each row: a JVM compiles only what it has run often."""
 
 
 class Processes:
@@ -90,7 +90,8 @@ class Processes:
         started = self._started[library]
         while len(started) < count:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-            variables = environment() | Quorate.search_path()
+            # For each connection, redis-py would parse all authorities that the system trusts.
+            variables = environment() | Quorate.search_path() | {"SSL_CERT_FILE": os.devnull}
             process = subprocess.Popen([sys.executable, caller.__file__], env=variables, **pipes)
             started.append(self._stack.enter_context(process))
             self._stack.callback(process.kill)
@@ -143,6 +144,8 @@ def takes_part(name: str, work: str, load: str) -> bool:
     library = LIBRARIES[name]
     if name == "Redis, no library":
         return work == "command" and LOADS[load].prefers_asyncio
+    if name == "quorate, 2 groups":
+        return work != "command" and not LOADS[load].prefers_asyncio
     if work == "command" and library.system not in ("quorate", "redis"):
         return False
     return load != "asyncio" or library.asyncio is not None
@@ -179,12 +182,30 @@ def parse_arguments() -> argparse.Namespace:
     add("--work", type=names(WORKS), default=list(WORKS), metavar="A,B", help=",".join(WORKS))
     add("--loads", type=names(LOADS), default=list(LOADS), metavar="A,B", help=",".join(LOADS))
     add("--seconds", type=positive(float), default=1.0, help="of each turn (default: 1)")
-    add("--keys", type=positive(int), default=KEYS, help="in the tree (default: %(default)s)")
+    add("--keys", type=positive(int), default=1, help="chosen at random (default: 1)")
+    add("--quick", action="store_true", help="only the rows of the README")
+    parser.set_defaults(rotations=5)
     args = parser.parse_args()
     args.rows = [(w, load) for w in args.work for load in WORKS[w][1] if load in args.loads]
+    if args.quick:
+        args.rows = [row for row in args.rows if row in headline.PROGRAM_ROWS]
     if not args.rows:
         parser.error("no row has this work and this load")
     return args
+
+
+def start_clusters(
+    stack: ExitStack, libraries: Iterable[str], args: argparse.Namespace
+) -> dict[type[Secured], Secured]:
+    """The clusters of these libraries, with their keys."""
+    systems = {}
+    for kind in dict.fromkeys(SECURED[name] for name in libraries):
+        print(f"starting {kind.title}", file=sys.stderr)
+        place = stack.enter_context(tempfile.TemporaryDirectory(dir=args.dir))
+        system = systems[kind] = stack.enter_context(kind(Path(place)))
+        system.start()
+        system.fill(args.keys)
+    return systems
 
 
 def main() -> None:
@@ -199,20 +220,22 @@ def main() -> None:
         for turn in turns([n for n in libraries if takes_part(n, work, load)], args.rotations)
     ]
     results.add(syncs_s=machine.syncs_per_second(args.dir))
-    with warm_clusters(args, args.keys, OPTIONS) as systems, ExitStack() as stack:
+    with ExitStack() as stack:
+        systems = start_clusters(stack, (name for *_, name in plan), args)
         progress = Progress(len(plan), len(plan) * (args.seconds * (1 + WARMUP_SHARE) + 0.2))
         started = Processes(stack)
         for work, load, rotation, name in plan:
-            title, system = WORKS[work][0], systems[LIBRARIES[name].system]
+            title, system = WORKS[work][0], systems[SECURED[name]]
             progress.step(f"{title}, {load}: {name}")
             count, tasks, prefers_asyncio = LOADS[load]
-            port, processes = system.ports[system.leader()][0], started.of(name, count)
-            job = caller.Job(name, HOST, port, work, tasks, prefers_asyncio, count > 1, args.keys)
+            processes = started.of(name, count)
+            job = caller.Job(name, *system.target(), work, tasks, prefers_asyncio, args.keys)
             if rotation == 1:
                 warmup = min(system.warmup_seconds, args.warmup)
                 measure(system, processes, job, warmup * FIRST_TURN_SHARE)
-            wait_calm(systems.values())
+                wait_calm([system])
             found = measure(system, processes, job, args.seconds)
+            wait_calm([system])
             results.add(rotation=rotation, work=work, title=title, load=load, client=name, **found)
     progress.done()
     finish(args, results)

@@ -14,6 +14,7 @@ import re
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 from abc import ABC, abstractmethod
@@ -24,7 +25,7 @@ from typing import Any, Self
 import machine
 
 import quorate
-from support.harness import Cluster, end_on_sigterm, environment, wait_until
+from support.harness import Cluster, Node, end_on_sigterm, environment, wait_until
 from support.ports import HOST, free_ports
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -32,11 +33,16 @@ START_SECONDS_MAX = 60
 IS_COMPILED = "from quorate.compiling.sources import is_compiled; exit(not is_compiled())"
 
 
-def ask(port: int, question: bytes, *, until: bytes = b"") -> str:
+def ask(
+    port: int, question: bytes, tls: ssl.SSLContext | None = None, *, until: bytes = b""
+) -> str:
     """Send some bytes; what comes back, until the end or ``until``; "" on failure."""
     answer = b""
     try:
-        with socket.create_connection((HOST, port), timeout=1) as sock:
+        with (
+            socket.create_connection((HOST, port), timeout=5 if tls else 1) as plain,
+            tls.wrap_socket(plain, server_hostname=HOST) if tls else plain as sock,
+        ):
             sock.sendall(question)
             while (chunk := sock.recv(65536)) and not (until and until in answer + chunk):
                 answer += chunk
@@ -68,6 +74,8 @@ class System(ABC):
     """Of load before the first measurement: a JVM compiles what it runs often."""
     ports: dict[int, list[int]]
     """Of each node; clients use the first."""
+    tls: ssl.SSLContext | None = None
+    """What a client needs, if the nodes require TLS."""
 
     def __init__(self, directory: Path, size: int = 3, options: Iterable[str] = ()) -> None:
         self.directory, self.options = directory, list(options)
@@ -192,10 +200,21 @@ class Quorate(System):
 
     def __init__(self, directory: Path, size: int = 3, options: Iterable[str] = ()) -> None:
         super().__init__(directory, size, options)
-        self.cluster = Cluster(directory, size, self.options)
-        self.ports = {n: [node.client_port] for n, node in self.cluster.nodes.items()}
-        for node in self.cluster.nodes.values():
+        self.cluster, *self._other_groups = self.clusters()
+        self.numbers = range(1, len(self.nodes) + 1)
+        self.ports = {n: [node.client_port] for n, node in self.nodes.items()}
+        for node in self.nodes.values():
             node.environ = node.environ | self.search_path()
+
+    def clusters(self) -> list[Cluster]:
+        """Make a cluster for each group; the first takes the load."""
+        return [Cluster(self.directory, len(self.numbers), self.options)]
+
+    @property
+    def nodes(self) -> dict[int, Node]:
+        """Those of further groups are numbered after the first's."""
+        others = (node for group in self._other_groups for node in group.nodes.values())
+        return self.cluster.nodes | dict(enumerate(others, len(self.cluster.nodes) + 1))
 
     @classmethod
     def search_path(cls) -> dict[str, str]:
@@ -204,7 +223,7 @@ class Quorate(System):
 
     @property
     def processes(self) -> dict[int, subprocess.Popen[bytes]]:
-        return {n: node.process for n, node in self.cluster.nodes.items() if node.process}
+        return {n: node.process for n, node in self.nodes.items() if node.process}
 
     @classmethod
     def version(cls) -> str | None:
@@ -226,18 +245,18 @@ class Quorate(System):
         return f"{number} ({commit}, {how})" if commit else f"{number} ({how})"
 
     def spawn(self, number: int) -> None:
-        self.cluster.nodes[number].start()
+        self.nodes[number].start()
 
     def log_tail(self, number: int) -> str:
-        return self.cluster.nodes[number].log[-1500:]
+        return self.nodes[number].log[-1500:]
 
     def role(self, number: int) -> str:
-        page = self.cluster.nodes[number].status()
+        page = self.nodes[number].status()
         return str(page["role"]) if page and page["serving"] else ""
 
     def transfer(self, number: int) -> None:
         """Have the leader move its leadership to another node."""
-        assert self.cluster.nodes[number].post("/cluster/transfer") == 200
+        assert self.nodes[number].post("/cluster/transfer") == 200
 
 
 class Installed(System):
@@ -313,7 +332,8 @@ class ZooKeeper(Installed):
         return places | {"ZKC_SERVERS": members}
 
     def role(self, number: int) -> str:
-        found = re.search(r"^Mode: (\w+)", ask(self.ports[number][0], b"srvr"), re.MULTILINE)
+        page = ask(self.ports[number][0], b"srvr", self.tls)
+        found = re.search(r"^Mode: (\w+)", page, re.MULTILINE)
         return found.group(1) if found else ""
 
 
@@ -328,8 +348,9 @@ class Etcd(Installed):
         return first_number(["etcd", "--version"])
 
     def command(self, number: int, home: Path) -> list[str]:
-        client, peer = (f"http://{HOST}:{port}" for port in self.ports[number])
-        members = ",".join(f"n{n}=http://{HOST}:{ports[1]}" for n, ports in self.ports.items())
+        url = f"{'https' if self.tls else 'http'}://{HOST}"
+        client, peer = (f"{url}:{port}" for port in self.ports[number])
+        members = ",".join(f"n{n}={url}:{ports[1]}" for n, ports in self.ports.items())
         return [
             *("etcd", "--name", f"n{number}", "--data-dir", str(home / "data")),
             *("--listen-client-urls", client, "--advertise-client-urls", client),
@@ -345,9 +366,16 @@ class Etcd(Installed):
             return ""
         return "leader" if page["leader"] == page["header"]["member_id"] else "follower"
 
-    def post(self, number: int, path: str, body: dict[str, str]) -> dict[str, Any] | None:
+    def post(
+        self, number: int, path: str, body: dict[str, Any], seconds: float = 1
+    ) -> dict[str, Any] | None:
         """Ask etcd's JSON gateway; None without an answer."""
-        connection = http.client.HTTPConnection(HOST, self.ports[number][0], timeout=1)
+        port = self.ports[number][0]
+        connection = (
+            http.client.HTTPSConnection(HOST, port, timeout=seconds, context=self.tls)
+            if self.tls
+            else http.client.HTTPConnection(HOST, port, timeout=seconds)
+        )
         try:
             connection.request("POST", path, json.dumps(body))
             answer = connection.getresponse()
@@ -378,7 +406,9 @@ class Redis(Installed):
         ]
 
     def role(self, number: int) -> str:
-        page = ask(self.ports[number][0], b"INFO replication\r\n", until=b"master_repl_offset")
+        page = ask(
+            self.ports[number][0], b"INFO replication\r\n", self.tls, until=b"master_repl_offset"
+        )
         if "role:master" in page:
             return "leader"
         return "follower" if "master_link_status:up" in page else ""

@@ -18,6 +18,7 @@ from summaries import ACTOR_COSTS_MAX, ACTOR_RATES_MIN
 from systems import SYSTEMS
 
 from support import ROOT
+from support.services import QUICK_JVM
 
 pytestmark = [
     pytest.mark.process,
@@ -46,11 +47,14 @@ def test_compare_reads_the_tree_before_it_changes_its_values(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("name", ["quorate", "kazoo", "aetcd", "redis-py"])
-def test_every_library_makes_its_calls(name: str, tmp_path: Path) -> None:
+def test_every_library_makes_its_calls(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Each of its rows has a latency, and the checks of locks and counters hold."""
     system, distribution, *_ = LIBRARIES[name]
     if not SYSTEMS[system].version() or (distribution and not programs.version(distribution)):
         pytest.skip(f"no {name} or no {system} here: make bench-peers")
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", " ".join(QUICK_JVM))
     rows = run(f"programs --only {system} {TINY} --seconds 0.05", tmp_path).where(client=name)
     assert {(row["work"], row["load"]) for row in rows if row["p50_ms"] > 0} == {
         (work, load)

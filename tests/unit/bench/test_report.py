@@ -103,6 +103,15 @@ def test_the_pages_have_the_saved_results_and_no_goals(
         assert "| met |" not in text
 
 
+@pytest.mark.parametrize(("date", "rate"), [("2026-01-01", 1), ("2026-03-01", 2)])
+def test_the_headline_takes_each_row_from_the_later_run(date: str, rate: int) -> None:
+    """Rows that only `compare` has stay."""
+    rows = [{"work": work, "load": "64x16", "ops_s": 1} for work in ("set", "get")]
+    goals = Results({"date": date}, [rows[0] | {"ops_s": 2}])
+    found = headline.renewed(Results({"date": "2026-02-01"}, rows), goals).rows
+    assert sorted((row["work"], row["ops_s"]) for row in found) == [("get", 1), ("set", rate)]
+
+
 def test_the_headline_has_the_rows_that_were_measured() -> None:
     """It quotes quorate's median and the paired ratio, and says if the machine was busy."""
     results = comparison()

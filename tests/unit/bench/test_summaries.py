@@ -31,7 +31,7 @@ def test_programs_are_compared_by_library() -> None:
         results.add(rotation=1, work="lock", title="", load="blocking", client=client, ops_s=rate)
     ((_, _, rows, _),) = summaries.GOAL_TABLES["programs"](results)
     assert [(row[2], row[4]) for row in rows] == [
-        ("ops/s at least 1 x redis-py", "met"),
+        ("ops/s at least 0.7 x redis-py", "met"),
         ("ops/s at least 3 x kazoo", "MISSED"),
     ]
 
