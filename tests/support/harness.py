@@ -347,7 +347,7 @@ class Cluster:
                 seen = (max(indexes), time.monotonic())
             return time.monotonic() - seen[1] > 1.5 * MARK_EVERY_MS / 1000
 
-        wait_until(is_quiet, seconds, "the log is quiet")
+        wait_until(is_quiet, seconds, "the log is quiet", pause_seconds=0.1)
 
     def leader(self, seconds: float = PATIENCE) -> Node:
         """The node that leads and says so."""

@@ -26,6 +26,7 @@ import os
 import sys
 from collections import Counter
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -139,22 +140,31 @@ class Tracing:
 
     def __init__(self, is_counted: Callable[[str], bool]) -> None:
         self.counts: Counter[str] = Counter()
-        self._is_counted = is_counted
+        self._is_counted = cache(is_counted)
+        instructions = 0
 
-    def trace(self, frame: FrameType, event: str, _: object) -> Any:
-        """For ``sys.settrace``."""
-        if event == "call":
-            if not self._is_counted(frame.f_code.co_filename):
-                return None
-            frame.f_trace_lines, frame.f_trace_opcodes = False, True
-            if frame.f_code.co_name not in INLINED_SINCE_3_12:
-                self.counts["calls"] += 1
-        elif event == "opcode":
-            self.counts["instructions"] += 1
-        return self.trace
+        # It runs for every instruction, so it looks nothing up.
+        def in_frame(_frame: FrameType, event: str, _: object) -> Any:
+            nonlocal instructions
+            if event == "opcode":
+                instructions += 1
+            return in_frame
+
+        self._in_frame, self._instructions = in_frame, lambda: instructions
+
+    def trace(self, frame: FrameType, _event: str, _: object) -> Any:
+        """For ``sys.settrace``, which calls it when a frame is entered."""
+        code = frame.f_code
+        if not self._is_counted(code.co_filename):
+            return None
+        frame.f_trace_lines, frame.f_trace_opcodes = False, True
+        if code.co_name not in INLINED_SINCE_3_12:
+            self.counts["calls"] += 1
+        return self._in_frame
 
     def per_operation(self, operations: int) -> dict[str, float]:
         """The counts, divided by this number."""
+        self.counts["instructions"] = self._instructions()
         return {name: round(count / operations, 2) for name, count in sorted(self.counts.items())}
 
 

@@ -32,6 +32,8 @@ def output_of(*command: str | Path) -> str:
 
 def test_mypy_accepts_the_programs(tmp_path: Path) -> None:
     """And infers the types that they assert."""
+    if (ROOT / ".mypy_cache").is_dir():  # `make types` has analysed the package already
+        shutil.copytree(ROOT / ".mypy_cache", tmp_path, dirs_exist_ok=True)
     out = output_of(sys.executable, "-m", "mypy", "--strict", "--cache-dir", tmp_path, *PROGRAMS)
     assert f"no issues found in {len(PROGRAMS)} source files" in out
 
