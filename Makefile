@@ -26,7 +26,7 @@ help:
 	@echo "make up            a three-node cluster on this machine, until Ctrl-C"
 	@echo "make docs          the manual and the playground as a site, in build/site"
 	@echo "make docs-serve    the same, served on this machine at port $(DOCS_PORT), until Ctrl-C"
-	@echo "make compiled      compile the request path: a third less CPU from the next start on"
+	@echo "make compiled      compile the request path: much less CPU from the next start on"
 	@echo "make wheel         a wheel with compiled modules, in dist"
 	@echo "make quick         while editing: ruff, unit tests and the papers' rules, in a minute"
 	@echo "make test          before a commit: lint, types and every mechanism, in four minutes"

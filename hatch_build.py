@@ -5,7 +5,7 @@ compile the modules with mypyc:
 
     HATCH_BUILD_HOOK_ENABLE_CUSTOM=true pip install '.[fast]'
 
-This needs a C compiler, Python's headers and about a minute. The wheel also contains the sources;
+This needs a C compiler, Python's headers and a few minutes. The wheel also contains the sources;
 ``src/quorate/compiling/sources.py`` selects which run. ``make wheel`` builds such a wheel.
 """
 

@@ -1,6 +1,6 @@
 """``quorate compile`` for the Makefile, which must also work where there is no C compiler.
 
-    python deploy/compile_modules.py               now, which takes a minute or two
+    python deploy/compile_modules.py               now, which takes a few minutes
     python deploy/compile_modules.py --beside PID  at low priority, while the process PID runs
 
 ``--beside`` returns at once, and compiles only if there is no earlier build. After an edit, nodes

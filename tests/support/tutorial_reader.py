@@ -32,6 +32,8 @@ STAND_IN = re.compile(r"(?<![\d:])\b([14]\d{3})\b")
 ONLY_LOOKS = ("tail ", "quorate status", "quorate jobs", "quorate shell get")
 """Commands that a reader repeats until they show what the page does."""
 JOB_NOTICE = re.compile(r"^bash: line \d+: +\d+ (Killed|Terminated).*\n", re.MULTILINE)
+SPEED_ADVICE = re.compile(r"^  .*; to save CPU, .*\n", re.MULTILINE)
+"""The pages show a compiled installation, and a checkout may not be one."""
 PROGRAMS = {"python": "", "quorate": "-m quorate", "pytest": "-m pytest"}
 
 
@@ -122,7 +124,8 @@ class Reader:
             raise AssertionError(f"{self._command}gave\n{self._news()}\nnot\n{shown}") from None
 
     def _news(self) -> str:
-        return self._steady(JOB_NOTICE.sub("", self._second.read_text()[self._read :]))
+        text = self._second.read_text()[self._read :]
+        return self._steady(SPEED_ADVICE.sub("", JOB_NOTICE.sub("", text)))
 
     def _steady(self, text: str) -> str:
         for pattern in self._varying:

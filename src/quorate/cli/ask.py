@@ -28,6 +28,8 @@ _STATE = {
     "quorate.group.refused": "zk_quorate_group_refused",
     "quorate.groups": "zk_quorate_groups",
     "quorate.groups.numbers": "zk_quorate_groups_numbers",
+    "quorate.compiled": "zk_quorate_compiled",
+    "quorate.uvloop": "zk_quorate_uvloop",
     "quorate.role": "zk_quorate_role",
     "quorate.leader": "zk_quorate_leader",
     "quorate.voters": "zk_quorate_voters",

@@ -17,9 +17,9 @@ from quorate.compiling import cache, sources
 @click.option("--check", is_flag=True, help="Compile nothing; exit with 1 unless it is compiled.")
 @click.option("--remove", is_flag=True, help="Delete what this command has made.")
 def command(check: bool, remove: bool) -> int:
-    """Compile the request path, so that nodes need a third less CPU.
+    """Compile the request path, so that nodes need much less CPU.
 
-    It takes a minute or two, and needs a C compiler and Python's header files. If mypy or
+    It takes a few minutes, and needs a C compiler and Python's header files. If mypy or
     setuptools is missing, pip fetches it into a temporary directory.
 
     Nodes use the result from their next start. Run the command again after each upgrade: until

@@ -21,7 +21,7 @@ from quorate.cli.columns import Cell, Painted, print_table
 from quorate.cli.drain import drain, machine_lines, read_machines
 from quorate.cli.options import EXIT_AT_RISK, InOrder, json_option, print_json, strict_option
 from quorate.cli.status import ask_all, status_context
-from quorate.cli.summary import ClusterStatus
+from quorate.cli.summary import ClusterStatus, ServerStatus, advice_lines
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Groups, connect
 from quorate.client.core.routing import messages
@@ -253,6 +253,8 @@ def _show(report: dict[str, Any]) -> None:
     for group in groups:
         for note in group["notes"]:
             click.echo(printable(f"  group {group['group']}: {note}"))
+    for line in advice_lines(ServerStatus(**each) for group in groups for each in group["servers"]):
+        click.echo(printable(line))
     if report["on_machines"]:
         click.echo("\n".join(["", *machine_lines(report["on_machines"])]))
     if not report["shards"]:

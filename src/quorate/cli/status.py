@@ -16,7 +16,14 @@ from quorate.cli.ask import mntr, why_silent
 from quorate.cli.client_options import check_servers
 from quorate.cli.columns import print_table
 from quorate.cli.options import EXIT_AT_RISK, json_option, print_json, strict_option
-from quorate.cli.summary import SILENT, ClusterStatus, Metrics, ServerStatus, summarise
+from quorate.cli.summary import (
+    SILENT,
+    ClusterStatus,
+    Metrics,
+    ServerStatus,
+    advice_lines,
+    summarise,
+)
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client.dialling import SrvName, shuffled_addresses
 from quorate.client.errors import Unreachable
@@ -74,6 +81,8 @@ def _show(status: ClusterStatus) -> None:
     for server in status.servers:
         if server.reason:
             click.echo(f"  {server.server}: {server.reason}")
+    for line in advice_lines(status.servers):
+        click.echo(line)
 
 
 def _row(server: ServerStatus) -> list[str]:
@@ -102,6 +111,7 @@ def command(servers: str, as_json: bool, strict: bool, tls: TlsFiles) -> None:
 
     Sends the four-letter words mntr and envi to the client ports; one is enough. Exits with 0 when
     a quorum serves, else with 1; with --strict, exits with 4 if one more failure could stop writes.
+    It also names those of --servers that are not compiled or lack uvloop.
     """
     status = ask_all(servers, status_context(servers, tls))
     if as_json:

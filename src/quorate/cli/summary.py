@@ -7,7 +7,7 @@ followers' full disks, or ZooKeeper (``zk_learners``, ``zk_synced_followers``).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from quorate.cli import messages
@@ -18,6 +18,12 @@ _FOLLOWING = ("follower", "observer")
 _TOLERATES = "zk_quorate_tolerates"
 _NUMBERS = "zk_quorate_groups_numbers"
 _GROUP = "zk_quorate_group"
+_COMPILED = "zk_quorate_compiled"
+_SLOW = {
+    _COMPILED: ("not compiled", "run `quorate compile`"),
+    "zk_quorate_uvloop": ("without uvloop", "install the extra `fast`"),
+}
+"""What a 0 means, and the remedy. It is no note, since scripts take notes for faults."""
 SILENT = ("not serving", "no answer")
 
 Metrics = Mapping[str, str]
@@ -30,6 +36,7 @@ class ServerStatus:
     ``state``: leader, follower, observer, standalone, read-only, "not serving" or "no answer";
     numbers are 0 unless it serves. ``lag`` is in transactions behind the newest one that any server
     has applied. ``reason`` says why there is no answer. ``group`` is 0 in a single cluster.
+    ``compiled`` is None if the server does not tell. ``advice`` says how to make it faster.
     """
 
     server: str
@@ -45,6 +52,8 @@ class ServerStatus:
     disk_full: bool = False
     reason: str = ""
     group: int = 0
+    compiled: bool | None = None
+    advice: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +118,8 @@ def summarise(
         replace(
             _server_status(server, found, newest[number], (reasons or {}).get(server, "")),
             group=number,
+            compiled={"0": False, "1": True}.get((found or {}).get(_COMPILED, "")),
+            advice=_advice(found or {}),
         )
         for (server, found), number in zip(answers, numbers, strict=True)
     ]
@@ -122,6 +133,23 @@ def summarise(
     members = {number for number, hosts in enumerate(groups, 1) if hosts}
     members.update(map(int, filter(str.isdecimal, told.get(_NUMBERS, "").split(","))))
     return replace(status, servers=servers, group=group, groups=groups, numbers=sorted(members))
+
+
+def advice_lines(servers: Iterable[ServerStatus]) -> list[str]:
+    """A line for each advice, with the servers that need it."""
+    names: dict[str, list[str]] = {}
+    for server in servers:
+        if server.advice:
+            names.setdefault(server.advice, []).append(server.server)
+    return [f"  {', '.join(each)}: {advice}" for advice, each in names.items()]
+
+
+def _advice(found: Metrics) -> str:
+    slow = [texts for name, texts in _SLOW.items() if found.get(name) == "0"]
+    if not slow:
+        return ""
+    causes, remedies = (" and ".join(texts) for texts in zip(*slow, strict=True))
+    return f"{causes}; to save CPU, {remedies} there, then restart"
 
 
 def _judge(servers: list[ServerStatus], answers: list[tuple[str, Metrics | None]]) -> ClusterStatus:

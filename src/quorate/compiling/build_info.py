@@ -88,7 +88,7 @@ def speed_advice(loop: str) -> list[str]:
     elif not is_compiled():
         reason = why_unfit()
         because = "" if reason in ("", OUTDATED) else f", because {reason}"
-        remedy = "`quorate compile` and a restart save a third of the CPU"
+        remedy = "`quorate compile` and a restart save much of the CPU"
         advice.append(f"it runs the sources{because} ({remedy})")
     if loop != "uvloop":
         advice.append("it runs without uvloop (pip install 'quorate-raft[fast]')")

@@ -33,6 +33,8 @@ def test_show_names_shards_and_what_a_group_that_is_down_leaves_open(groups):
     shown = ask(groups[2], "groups", "show")
     assert shown.returncode == 0
     assert "/b     group 2\n/many  children spread over groups 1 (50%), 2 (50%)" in shown.stdout
+    is_slow = 'compiled="no"' in groups[1].nodes[1].page("/metrics")[1]
+    assert (f"  {groups[1].servers}, {groups[2].servers}: not compiled" in shown.stdout) == is_slow
     die_before("decide", groups.servers, groups[1].nodes[1])
     shown = ask(groups[2], "groups", "show", "--json")
     report = json.loads(shown.stdout)

@@ -51,7 +51,7 @@ def test_who_wants_the_sources_gets_them() -> None:
 def test_an_edited_source_is_what_runs(tmp_path: Path) -> None:
     """A checkout with compiled modules, in which one source is edited."""
     (tmp_path / "build").symlink_to(ROOT / "build")
-    subprocess.run(["cp", "-r", ROOT / "src", ROOT / "hatch_build.py", tmp_path], check=True)
+    subprocess.run(["cp", "-a", ROOT / "src", ROOT / "hatch_build.py", tmp_path], check=True)
     copy = tmp_path / "src"
     assert not run("-c", WHERE, pure="", source=copy).strip().endswith(".py")
     with (copy / "quorate/tree/tree.py").open("a") as source:
@@ -113,7 +113,7 @@ def test_a_profile_shows_functions(tmp_path: Path) -> None:
 def test_an_installed_package_finds_what_was_compiled_beside_it(tmp_path: Path) -> None:
     """Until ``--remove``; and a program can still inherit from ``StateMachine``."""
     site = tmp_path / "site-packages"
-    subprocess.run(["cp", "-r", ROOT / "src", site], check=True)
+    subprocess.run(["cp", "-a", ROOT / "src", site], check=True)
     shutil.copytree(ROOT / "build/compiled", site / "quorate.build/compiled")
     assert "up to date" in run("-m", "quorate", "compile", "--check", pure="", source=site)
     machine = (
@@ -134,3 +134,6 @@ def test_a_node_says_how_to_be_faster(tmp_path: Path) -> None:
         cluster.start()
         wait_until(lambda: "`quorate compile`" in installed.log, 20, "the advice is logged")
         assert "`quorate compile`" not in compiled.log
+        shown = run("-m", "quorate", "status", "--servers", cluster.servers, pure="")
+        (line,) = (line for line in shown.splitlines() if "not compiled" in line)
+        assert line.startswith(f"  {installed.server}: ")

@@ -28,6 +28,7 @@ from quorate.lab.simulation.workloads.catalogue import workload_names
 from support import ROOT
 from support.harness import PATIENCE, Cluster, Node, run_quorate, wait_until
 from support.installation import Installation, check_is_current, install_wheel
+from support.once import once
 from support.ports import HOST, free_base_port, free_ports
 from support.shop import Stock
 from support.teams import digest_id
@@ -97,8 +98,13 @@ def environment(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPat
         wheels = list(ROOT.glob(f"dist/*-cp3{sys.version_info.minor}-*.whl"))
         if not wheels:
             pytest.skip("dist has no compiled wheel for this Python: make wheel")
-        place = tmp_path_factory.mktemp("installed")
-        install_wheel(max(wheels, key=lambda wheel: wheel.stat().st_mtime), place)
+
+        def install() -> str:
+            new = tmp_path_factory.mktemp("installed")
+            install_wheel(max(wheels, key=lambda wheel: wheel.stat().st_mtime), new)
+            return str(new)
+
+        place = Path(once(tmp_path_factory, "wheel", install))
     else:
         if not newest_python.FINISHED.exists():
             pytest.skip("quorate is not installed on the newest Python: make newest-python")
@@ -206,6 +212,8 @@ def test_a_cluster_keeps_its_data_through_kills(quorate: Installation) -> None:
                 assert client.object("/stock", Stock).total() == 3
         quorate("cluster", "wait", *admin(cluster))
         assert "tolerates 1 more failure" in quorate("status", "--servers", cluster.servers)
+        servers = quorate.json("status", "--servers", cluster.servers)["servers"]
+        assert all(server["compiled"] for server in servers)
         assert first.terminate(PATIENCE) == 0
     assert quorate.json("log", "inspect", first.data)["identity"]["node_id"] == first.node_id
     assert quorate.json("log", "verify", first.data)["verdict"] == "good"
@@ -583,15 +591,21 @@ def test_histories_are_checked(quorate: Installation) -> None:
 SHORT = ("--nodes", "3", "--duration", "8s", "--jobs", "1")
 
 
-@functools.cache
-def from_sources(*arguments: str) -> str:
-    return run_quorate(*arguments, seconds=PATIENCE, QUORATE_PURE="1").stdout
+@pytest.fixture
+def from_sources(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., str]:
+    """What a command prints without compiled modules; it runs once for both installations."""
+    return lambda *arguments: once(
+        tmp_path_factory, arguments, lambda: run_quorate(*arguments, QUORATE_PURE="1").stdout
+    )
 
 
 @runs("simulate run")
 @pytest.mark.parametrize("workload", workload_names())
 def test_every_workload_runs_as_from_the_sources(
-    quorate: Installation, workload: str, pytestconfig: pytest.Config
+    quorate: Installation,
+    workload: str,
+    pytestconfig: pytest.Config,
+    from_sources: Callable[..., str],
 ) -> None:
     """With the checkers and a page's observers around compiled servers, the digest is the same."""
     arguments = ("simulate", "run", "--workload", workload, *SHORT)
@@ -665,7 +679,9 @@ def test_a_violation_is_found_shrunk_and_replayed(quorate: Installation) -> None
 
 
 @runs("simulate compare", "simulate properties", "simulate faults", "simulate situations")
-def test_the_simulator_compares_engines_and_lists_its_parts(quorate: Installation) -> None:
+def test_the_simulator_compares_engines_and_lists_its_parts(
+    quorate: Installation, from_sources: Callable[..., str]
+) -> None:
     """The comparison covers the three engines, and the lists are those of the sources."""
     compared = quorate.json("simulate", "compare", "--seeds", 1)["runs"]
     assert {run["engine"] for run in compared if run["requests"]} == {"raft", "paxos", "zab"}

@@ -117,6 +117,29 @@ def image_environ() -> dict[str, str]:
     return dict(pair.split("=", 1) for pair in pairs)
 
 
+def test_the_image_has_compiled_modules_and_uvloop() -> None:
+    """The chart and the manifest run it too. Modules load only in the Python that compiled them."""
+    steps = instructions()
+    later = steps[steps.index(("ENV", "HATCH_BUILD_HOOK_ENABLE_CUSTOM=true")) :]
+    assert any(re.search(r"pip install .*'\.\[fast\b", text) for _, text in later)
+    assert len({text.split()[0] for name, text in steps if name == "FROM"}) == 1
+    assert "QUORATE_PURE" not in image_environ()
+
+
+def test_the_manual_installs_compiled_nodes_with_uvloop() -> None:
+    """Each listing that installs quorate compiles it next, and each kind of deployment says so."""
+    pages = {page.stem: page.read_text(encoding="utf-8") for page in ROOT.glob("docs/*.md")}
+    install = r"(?m)^ *\S*pip install (\W?(?:\.|quorate).*)\n(.*)"
+    listings = re.findall(install, "".join(pages.values()))
+    assert len(listings) >= 2
+    for what, next_line in listings:
+        assert "[fast" in what
+        assert next_line.endswith("quorate compile")
+    for name in ("compatibility", "deploying", "embedded", "machines"):
+        assert "extra `fast`" in pages[name], name
+        assert "`quorate compile`" in pages[name], name
+
+
 def test_the_image_copies_what_is_there() -> None:
     """Sources exist, are not hidden by .dockerignore, and suffice to build the package."""
     shown = {

@@ -130,6 +130,27 @@ def test_exit_codes(
         assert CliRunner().invoke(cli, ["status", *options]).exit_code == code
 
 
+def test_slow_nodes_are_named_with_the_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Notes and exit code stay, and nothing is claimed of a node that does not tell."""
+    answers = {
+        "a:1": leader() | {"zk_quorate_compiled": "1", "zk_quorate_uvloop": "1"},
+        "b:1": server(compiled=0, uvloop=1),
+        "c:1": {"zk_quorate_compiled": "0"},  # it does not serve
+        "d:1": server(compiled=1, uvloop=0),
+        "released:1": server(),
+    }
+    monkeypatch.setattr(status, "ask_all", lambda *_: summarise(list(answers.items())))
+    result = CliRunner().invoke(cli, ["status", "--strict"])
+    assert result.exit_code == 0
+    assert result.output.splitlines()[-2:] == [
+        "  b:1, c:1: not compiled; to save CPU, run `quorate compile` there, then restart",
+        "  d:1: without uvloop; to save CPU, install the extra `fast` there, then restart",
+    ]
+    shown = json.loads(CliRunner().invoke(cli, ["status", "--json"]).output)
+    assert [each["compiled"] for each in shown["servers"]] == [True, False, False, True, None]
+    assert shown["notes"] == []
+
+
 def test_silence_has_a_reason_and_names_are_whole(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also in a pipe, where no terminal has a width."""
     name = f"quorate-1.{'x' * 150}.svc.cluster.local:2181"

@@ -10,12 +10,14 @@ from __future__ import annotations
 import getpass
 import os
 import platform
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from quorate import __version__
+from quorate.compiling.sources import is_compiled
 from quorate.node.admin.explanations import missing_links, reasons, warnings
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.process_usage import count_descriptors
@@ -219,6 +221,9 @@ def _environment() -> dict[str, str]:
         "os.version": platform.release(),
         "user.name": _user_name(),
         "user.dir": os.getcwd(),  # noqa: PTH109 - only displayed
+        "quorate.compiled": str(int(is_compiled())),
+        # ``run_loop`` has imported it if it could, and then runs on it.
+        "quorate.uvloop": str(int(sys.modules.get("uvloop") is not None)),
     }
 
 
