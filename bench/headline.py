@@ -43,6 +43,8 @@ def renewed(compare: Results | None, goals: Results | None) -> Results | None:
     """The rows of `compare`, with those that a later run of `goals` has measured again."""
     if not (compare and goals) or goals.head["date"] <= compare.head["date"]:
         return compare
+    if goals.head.get("keys") != compare.head.get("keys"):  # the labels name one size
+        return compare
     again = {(row.get("work"), row.get("load")) for row in goals.rows}
     kept = [row for row in compare.rows if (row.get("work"), row.get("load")) not in again]
     return Results(goals.head, kept + goals.rows)
@@ -54,9 +56,7 @@ def text(compare: Results | None, programs: Results | None, failover: Results | 
     if compare:
         parts.append(table(compare, "from C", SERVER_ROWS, "system", SERVERS))
     if programs:
-        parts.append(
-            table(programs, "from Python", PROGRAM_ROWS, "client", CLIENTS)
-        )
+        parts.append(table(programs, "from Python", PROGRAM_ROWS, "client", CLIENTS))
     if failover and (ours := failover.where(system="quorate", way="kill")):
         theirs = failover.where(system="zookeeper", way="kill")
         beside = f" (ZooKeeper: {median(theirs, 'gap_ms'):,.0f} ms)" if theirs else ""
