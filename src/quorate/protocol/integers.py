@@ -6,17 +6,15 @@ combining the bytes itself, which would be slow in the interpreter.
 
 from __future__ import annotations
 
+from struct import Struct
 from types import FunctionType
 from typing import TYPE_CHECKING, Final
-
-from quorate.protocol.jute import INT
-from quorate.protocol.zookeeper import REQUEST_HEADER
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-_unpack_int32: Final = INT.unpack_from
-_unpack_header: Final = REQUEST_HEADER.unpack_from
+_unpack_int32: Final = Struct(">i").unpack_from
+_unpack_header: Final = Struct(">iii").unpack_from
 
 
 def int32_at(data: bytes, at: i64) -> int:

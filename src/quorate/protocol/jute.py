@@ -18,6 +18,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.integers import int32_at
 
 INT: Final = Struct(">i")
 LONG: Final = Struct(">q")
@@ -25,7 +26,6 @@ LONG: Final = Struct(">q")
 NULL: Final = INT.pack(-1)
 """The wire form of a null buffer, string or vector."""
 
-_unpack_int: Final = INT.unpack_from
 _unpack_long: Final = LONG.unpack_from
 
 
@@ -62,8 +62,7 @@ class Reader:
 
     def int32(self) -> int:
         """A signed 32-bit number."""
-        (value,) = _unpack_int(self.data, self._advance(4))
-        return int(value)
+        return int32_at(self.data, self._advance(4))
 
     def int64(self) -> int:
         """A signed 64-bit number."""

@@ -91,9 +91,9 @@ def get(opcode: int, path: bytes, *, watch: bool = False) -> Part:
     return Part(opcode, encode_buffer(path) + (b"\1" if watch else b"\0"))
 
 
-def multi(parts: Iterable[Part], opcode: int = OpCode.MULTI) -> Part:
+def multi(parts: Iterable[tuple[int, bytes]], opcode: int = OpCode.MULTI) -> Part:
     """``multi``, or ``multiRead``."""
-    framed = [MULTI_HEADER.pack(part.opcode, False, -1) + part.body for part in parts]
+    framed = [MULTI_HEADER.pack(inner, False, -1) + body for inner, body in parts]
     return Part(opcode, b"".join(framed) + MULTI_END)
 
 

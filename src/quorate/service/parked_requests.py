@@ -146,7 +146,8 @@ def _sets(state: State, session: Session, opcode: int, reader: Reader) -> list[N
     else:
         parts = _sets_before_deletes(reader)
     needs: list[Need] = []
-    for path, data, _ in parts:
+    for part in parts:
+        path, data = part.path, part.data
         znode = state.objects.get(path)
         if znode is not None and znode.acl.permits(WRITE, session.identities):
             active: ActiveClass = znode.instance.active

@@ -29,6 +29,12 @@ from quorate.tree.znode import Stored, Znode, encode_stat
 _ERROR: Final = -1
 """The type of an error result."""
 
+# Checks and sets are the usual parts. Compiled, an enum or a named tuple costs more than they do.
+_CHECK: Final = int(OpCode.CHECK)
+_SET_DATA: Final = int(OpCode.SET_DATA)
+_CHECK_RESULT: Final = MULTI_HEADER.pack(_CHECK, False, 0)
+_SET_RESULT: Final = MULTI_HEADER.pack(_SET_DATA, False, 0)
+
 
 class Create(NamedTuple):
     """Any of the four create requests."""
@@ -46,15 +52,14 @@ class Delete(NamedTuple):
     version: int
 
 
-class SetData(NamedTuple):
-    path: bytes
-    data: bytes | None
-    version: int
+class SetData:
+    def __init__(self, path: bytes, data: bytes | None, version: int) -> None:
+        self.path, self.data, self.version = path, data, version
 
 
-class Check(NamedTuple):
-    path: bytes
-    version: int
+class Check:
+    def __init__(self, path: bytes, version: int) -> None:
+        self.path, self.version = path, version
 
 
 class Unchanged(NamedTuple):
@@ -137,14 +142,14 @@ def read_parts(reader: Reader, opcode: int) -> list[Part]:
 
 
 def _read_part(reader: Reader, opcode: int, further: frozenset[int]) -> Part:
+    if opcode == _SET_DATA:
+        return SetData(reader.string(), reader.buffer(), reader.int32())
+    if opcode == _CHECK:
+        return Check(reader.string(), reader.int32())
     if opcode in CREATES:
         return read_create(reader, opcode)
     if opcode == OpCode.DELETE:
         return Delete(reader.string(), reader.int32())
-    if opcode == OpCode.SET_DATA:
-        return SetData(reader.string(), reader.buffer(), reader.int32())
-    if opcode == OpCode.CHECK:
-        return Check(reader.string(), reader.int32())
     if opcode not in further:
         raise RemoteProtocolError(f"opcode {opcode} cannot be part of a multi")
     if opcode == OpCode.UNCHANGED:
@@ -200,24 +205,12 @@ class _UndoDelete(NamedTuple):
         state.add_znode(self.path, self.znode, self.parent.restore(state))
 
 
-class _UndoSetData(NamedTuple):
-    path: bytes
-    data: bytes | None
-    mzxid: int
-    mtime: int
-    since_ms: int
-    version: int
-    instances: list[object]  # one for an object; mypyc cannot type such a field by itself
-    owner: int
-
-    @classmethod
-    def of(cls, state: State, path: bytes) -> _UndoSetData | None:
-        znode = state.znodes.shown(path)
-        if znode is None:
-            return None
-        instances: list[object] = [state.objects[path].instance] if path in state.objects else []
-        counters = (znode.mzxid, znode.mtime, znode.since_ms, znode.version)
-        return cls(path, znode.data, *counters, instances, znode.ephemeral_owner)
+class _UndoSetData:
+    def __init__(self, state: State, path: bytes, znode: Znode) -> None:
+        self.path, self.data, self.owner = path, znode.data, znode.ephemeral_owner
+        self.mzxid, self.mtime = znode.mzxid, znode.mtime
+        self.since_ms, self.version = znode.since_ms, znode.version
+        self.instance: object = state.objects[path].instance if path in state.objects else None
 
     def undo(self, state: State) -> None:
         znode = state.find(self.path)
@@ -227,8 +220,8 @@ class _UndoSetData(NamedTuple):
         state.give_data(znode, self.data)
         znode.mzxid, znode.mtime = self.mzxid, self.mtime
         znode.since_ms, znode.version = self.since_ms, self.version
-        for instance in self.instances:
-            state.objects[self.path].instance = instance
+        if self.instance is not None:
+            state.objects[self.path].instance = self.instance
         if znode.ephemeral_owner != self.owner:  # ``State.keep``
             znode.ephemeral_owner, state.containers[self.path] = self.owner, None
             state.update_accounting()
@@ -333,14 +326,22 @@ def _apply_if_it_fits(
 
 def _apply_part(state: State, txn: Transaction, part: Part, undo_log: list[_Undo]) -> bytes:
     """Apply one part and return its result as it goes over the wire."""
-    if isinstance(part, Create):
-        return _apply_create(state, txn, part, undo_log)
+    if isinstance(part, (Check, Unchanged)):
+        if not state.is_finishing:  # a check of an object may depend on this node's copy
+            if isinstance(part, Check):
+                writes.check(state, txn, part.path, part.version)
+            else:
+                writes.check_unchanged(state, txn, part.path, part.mzxid, part.pzxid)
+        return _CHECK_RESULT
     if isinstance(part, SetData):
-        undo = _UndoSetData.of(state, part.path)
+        old = state.znodes.shown(part.path)
+        undo = None if old is None else _UndoSetData(state, part.path, old)
         znode = writes.set_data(state, txn, part.path, part.data, part.version)
         assert undo is not None
         undo_log.append(undo)
-        return MULTI_HEADER.pack(OpCode.SET_DATA, False, 0) + encode_stat(znode)
+        return _SET_RESULT + encode_stat(znode)
+    if isinstance(part, Create):
+        return _apply_create(state, txn, part, undo_log)
     if isinstance(part, Delete):
         parent = _ParentCounters.of(state, part.path)
         before = state.znodes.get(part.path)
@@ -349,15 +350,8 @@ def _apply_part(state: State, txn: Transaction, part: Part, undo_log: list[_Undo
         assert before is not None
         undo_log.append(_UndoDelete(part.path, before, parent))
         return MULTI_HEADER.pack(OpCode.DELETE, False, 0)
-    if isinstance(part, SetAcl):
-        return _apply_set_acl(state, txn, part, undo_log)
-    assert not isinstance(part, (HandOver, Regroup))
-    if not state.is_finishing:  # a check of an object may depend on this node's copy
-        if isinstance(part, Check):
-            writes.check(state, txn, part.path, part.version)
-        else:
-            writes.check_unchanged(state, txn, part.path, part.mzxid, part.pzxid)
-    return MULTI_HEADER.pack(OpCode.CHECK, False, 0)
+    assert isinstance(part, SetAcl)
+    return _apply_set_acl(state, txn, part, undo_log)
 
 
 def _apply_create(state: State, txn: Transaction, part: Create, undo_log: list[_Undo]) -> bytes:

@@ -45,7 +45,6 @@ from quorate.protocol.zookeeper import (
     Permission,
     WatchType,
 )
-from quorate.protocol.zookeeper import Stat as WireStat
 
 T = TypeVar("T")
 
@@ -63,6 +62,8 @@ _FLAGS: Final[tuple[object, ...]] = (False, True, None)
 _NO_WATCH: Final = b"\0"
 _ANY_VERSION: Final = INT.pack(ANY_VERSION)
 _BODY_AT: Final = REPLY_HEADER.size
+_STAT_BYTES: Final = STAT.size
+_REFUSED_PART: Final = INT.pack(-1)
 
 _pack_int: Final = INT.pack
 _unpack_int: Final = INT.unpack_from
@@ -126,6 +127,9 @@ class Clue(IntEnum):
 # The most frequent requests avoid members of enums and ``wire.Part``, which cost a call each.
 _GET_DATA: Final = int(OpCode.GET_DATA)
 _SET_DATA: Final = int(OpCode.SET_DATA)
+_CREATE: Final = int(OpCode.CREATE)
+_CREATE2: Final = int(OpCode.CREATE2)
+_SET_ACL: Final = int(OpCode.SET_ACL)
 _EXISTS: Final = int(OpCode.EXISTS)
 _GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
 _MAY_HOLD: Final = int(OpCode.MAY_HOLD)
@@ -697,8 +701,8 @@ class Multi(Request[list[str | Stat | None]]):
 
     def __init__(self, parts: Sequence[Request[Any]], first: int = 0) -> None:
         clue = next((part.clue for part in parts if part.clue is not None), None)
-        request = wire.multi([wire.Part(part.opcode, part.body) for part in parts])
-        super().__init__("transaction", "", request, _results, Kind.WRITE, clue)
+        request = wire.multi([(part.opcode, part.body) for part in parts])
+        super().__init__("transaction", "", request, _results, _WRITE, clue)
         self.parts, self.first, self.zxid = tuple(parts), first, 0
         self.zxids: list[int] = []
         self.labels: dict[int, tuple[str, int | None]] = {}
@@ -709,10 +713,13 @@ class Multi(Request[list[str | Stat | None]]):
         self, code: int, frame: bytes
     ) -> tuple[list[str | Stat | None] | None, QuorateError | None]:
         """Decode the reply. A part's error is in the results; the header may not show it."""
-        for position, (opcode, error, _) in enumerate(_parts_of(frame, REPLY_HEADER.size)):
-            if opcode == -1 and error not in (ErrorCode.OK, ErrorCode.RUNTIME_INCONSISTENCY):
-                return None, self.error_at(position, error)
-        if code == ErrorCode.MARSHALLING_ERROR and self.has_unchanged:
+        if frame[_BODY_AT : _BODY_AT + 4] == _REFUSED_PART:  # then all results are errors
+            for position, (_, error, _) in enumerate(
+                wire.Reply(0, 0, 0, frame[_BODY_AT:]).results()
+            ):
+                if error not in (ErrorCode.OK, ErrorCode.RUNTIME_INCONSISTENCY):
+                    return None, self.error_at(position, error)
+        if code and code == ErrorCode.MARSHALLING_ERROR and self.has_unchanged:
             return None, lacks_unchanged(self)
         self.zxid = REPLY_HEADER.unpack_from(frame)[2]
         return super().read(code, frame)
@@ -742,17 +749,20 @@ def lacks_unchanged(request: Request[Any]) -> Unsupported:
     return Unsupported(f"{where_of(request.name, request.path)}: {reason}", request.path)
 
 
-def _parts_of(frame: bytes, at: int) -> list[tuple[int, int, bytes | WireStat | None]]:
-    """Split a transaction's reply into (opcode or -1, error code, path or Stat) for each part."""
-    return wire.Reply(0, 0, 0, frame[at:]).results() if len(frame) > at else []
-
-
 def _results(frame: bytes, at: int) -> list[str | Stat | None]:
-    """Decode the results of a successful transaction."""
+    """Decode the results of a successful transaction; faster than ``wire.Reply.results``."""
     values: list[str | Stat | None] = []
-    for _, _, value in _parts_of(frame, at):
-        if isinstance(value, WireStat):
-            values.append(Stat._make(value))
+    reader = Reader(frame, at)
+    while len(frame) > at:
+        opcode, is_end, _ = reader.int32(), reader.boolean(), reader.int32()
+        if is_end:
+            break
+        if opcode < 0:
+            raise RemoteProtocolError("a transaction's reply has an error among its results")
+        if opcode in (_CREATE, _CREATE2):
+            values.append(reader.string().decode())
         else:
-            values.append(value.decode() if value is not None else None)
+            values.append(_stat(frame, reader.at) if opcode in (_SET_DATA, _SET_ACL) else None)
+        if opcode in (_SET_DATA, _CREATE2, _SET_ACL):
+            reader.at += _STAT_BYTES
     return values
