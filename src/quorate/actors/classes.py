@@ -57,7 +57,9 @@ class ActorClass:
         self.cls: Any = interface.cls
         self.name, self.version = interface.name, version_of(self.cls)
         self.methods = {name.encode(): each for name, each in interface.methods.items()}
-        self._awaiting = {name for name, each in self.methods.items() if suspends(each.function)}
+        self._awaiting = tuple(
+            name + b" " for name, each in self.methods.items() if suspends(each.function)
+        )
         self.layout, self.whole = _layout_of(self.cls, self.name), Record(self.cls)
         _store_class_defaults(self.layout)
         self.has_only_fields = all(
@@ -101,7 +103,7 @@ class ActorClass:
 
     def awaits(self, asked: bytes) -> bool:
         """Whether the method that the encoded call ``asked`` names can suspend."""
-        return asked[: asked.find(b" ")] in self._awaiting
+        return asked.startswith(self._awaiting)
 
     def private_names(self, asked: bytes) -> frozenset[str]:
         """The ``_`` attributes that the method of the encoded call ``asked`` may use."""

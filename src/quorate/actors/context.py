@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
 from zoneinfo import ZoneInfo
 
@@ -15,6 +15,7 @@ from quorate.actors.core.method_run import Callee, MethodRun
 from quorate.actors.fenced_work import FencedWork
 from quorate.actors.leaked_tasks import is_awaited_by
 from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, WORK, Handle, Stub, message_of
+from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.identity import Description
 from quorate.errors import CallFailed, UsageError
@@ -29,6 +30,7 @@ A = TypeVar("A")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS: Final = timedelta(milliseconds=1)
 _SPAN_MS_MAX: Final = 1_000 * 365 * 86_400_000
+_HANDLES_MAX: Final = 1_024
 _CALL_MS: Final = 1_000
 """A call of background work that takes so long may be waiting for the actor of that work."""
 
@@ -62,14 +64,25 @@ def _read_fence(call: ThisCall) -> int:
 ThisCall.fence = property(_read_fence)  # type: ignore[assignment]
 
 
+class Handles:
+    """Makes the handles for a worker's methods. They have no state, so ``get`` reuses them."""
+
+    def __init__(self, caller: Caller) -> None:
+        self.caller = caller
+        self.get = lru_cache(_HANDLES_MAX, typed=True)(partial(Handle, self))
+
+    def future(self) -> Any:
+        """Make a future with which the current task can await a reply."""
+        return asyncio.get_running_loop().create_future()
+
+
 class Running:
     """The context that all tasks of one run of a method share; it routes their calls to actors."""
 
-    task: object = None
-    fenced_work: FencedWork | None = None
-
     def __init__(self, run: MethodRun, kind: Kind) -> None:
         self.run, self.kind, self.caller = run, kind, run.caller
+        self.task: object = None
+        self.fenced_work: FencedWork | None = None
 
     def track_work(self) -> FencedWork | None:
         """What tracks the background work of a command, which is about to start some."""
@@ -77,14 +90,10 @@ class Running:
             self.fenced_work = FencedWork(self.kind.loop, self.run.actor)
         return self.fenced_work
 
-    def future(self) -> Any:
-        """Make a future with which a task of the method can await a reply."""
-        return asyncio.get_running_loop().create_future()
-
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
         """Begin a call to an actor: in the running command's transaction, or else on its own."""
         run, (_, kind, key, timeout_ms) = self.run, stub.target
-        if not run.is_over and (kind, key) == (run.actor.kind, run.actor.key):
+        if not run.is_over and key == run.actor.key and kind == run.actor.kind:
             self._refuse_in_hook()
         is_query = stub.method.is_query
         callee = Callee(stub.described, key, asked, is_query, timeout_ms)
@@ -150,7 +159,12 @@ def this_call() -> ThisCall:
 
 def actor(key: str, cls: type[A], *, timeout_ms: float = TIMEOUT_MS) -> A:
     """A handle of another actor. Calls that a command awaits are part of its transaction."""
-    return cast("A", Handle(_running("actor"), key, cls, timeout_ms))
+    handles = _running("actor").kind.handles
+    try:
+        return cast("A", handles.get(key, cls, timeout_ms))
+    except TypeError:  # an argument cannot be hashed; the handle says which is wrong
+        pass
+    return cast("A", Handle(handles, key, cls, timeout_ms))
 
 
 def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs) -> None:
@@ -245,7 +259,7 @@ def _stub_of_own_method(running: Running, method: Any, what: str) -> Stub:
     cls, function = running.kind.cls, getattr(method, "__func__", None)
     for each in running.kind.methods.values():
         if each.function is function and isinstance(method.__self__, cls):
-            return Stub(Handle(running, running.run.actor.key, cls, TIMEOUT_MS), each)
+            return Stub(running.kind.handles.get(running.run.actor.key, cls, TIMEOUT_MS), each)
     handles = " or of a handle" if what == "send" else ""
     raise UsageError(f"quorate.{what} takes a command of self{handles}, uncalled; not {method!r}")
 

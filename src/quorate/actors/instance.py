@@ -5,7 +5,7 @@ A method that can suspend runs in an asyncio task. Any other runs at once, which
 
 from __future__ import annotations
 
-from asyncio import CancelledError, Task, create_task, current_task, get_running_loop
+from asyncio import CancelledError, Task, current_task, get_running_loop
 from collections.abc import Callable, MutableMapping, MutableSequence, Sequence
 from contextvars import copy_context
 from copy import copy as shallow_copy
@@ -14,13 +14,14 @@ from typing import Any, Final
 
 from quorate.actors.aliases import Aliases
 from quorate.actors.classes import ActorClass
-from quorate.actors.context import Running
+from quorate.actors.context import Handles, Running
 from quorate.actors.core.method_run import Done, MethodRun, Outcome, failure
 from quorate.actors.leaked_tasks import TaskCounter
 from quorate.actors.live_object import LiveObject
 from quorate.actors.stray_writes import Watch, WatchedLoop
 from quorate.actors.work_reach import Reach
 from quorate.client.actor_handles import RUNNING, WORK
+from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
 from quorate.client.executor_calls import ExecutorCalls
@@ -55,12 +56,12 @@ class Kind(ActorClass):
         self.aliases = Aliases(self.layout.catalog)
         self.caches: set[str] = set()
 
-    def open(self) -> None:
+    def open(self, caller: Caller) -> None:
         """Adopt the event loop and the context variables of the task that opens the worker."""
         self.loop, self.context = get_running_loop(), copy_context()
         self.context.run(RUNNING.set, None)
         self.context.run(WORK.set, None)
-        self.watched_loop = WatchedLoop.of(self.loop)
+        self.watched_loop, self.handles = WatchedLoop.of(self.loop), Handles(caller)
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -71,11 +72,11 @@ class Instance:
     """A user's object. An undo restores its fields, and keeps attributes named ``_*``."""
 
     _live: LiveObject
-    _watch: Watch | None = None  # while a command runs that background work could disturb
-    _spoilt: frozenset[str] = frozenset()  # attributes in which a query has left a part of its copy
 
     def __init__(self, kind: Kind) -> None:
         self._kind, self._is_running = kind, False
+        self._watch: Watch | None = None  # while a command runs that background work could disturb
+        self._spoilt: frozenset[str] = frozenset()  # attributes that have a part of a query's copy
         self._answers: dict[bytes, bytes] = {}  # of getters, for the state ``_answered``
         self._answered: State | None = None
         self._copy: tuple[State, Any, object] | None = None  # state, copy for queries, fingerprint
@@ -289,7 +290,8 @@ class Instance:
         context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
         if suspends:
-            kind.tasks.add(task := create_task(self._run_in_task(running, begin), context=context))
+            task = kind.loop.create_task(self._run_in_task(running, begin), context=context)
+            kind.tasks.add(task)
             on_done = partial(self._on_done, running, ended)
             task.add_done_callback(on_done, context=kind.context.copy())
             return task.cancel

@@ -145,7 +145,7 @@ class Worker:
         self._engine.future()  # refuses a client that is not open, or is of another loop
         host = host_of(self._engine, self._client._root)  # noqa: SLF001
         for kind in self._kinds:
-            kind.open()
+            kind.open(host.caller)
         self.address = await self._port.open(self._accept)
         settings = self._settings._replace(address=self.address)
         core = self.core = WorkerCore(host.caller, self._kinds, settings, self._on_change)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import ipaddress
 import logging
 import os
@@ -37,6 +38,9 @@ from quorate.stop_signals import exit_on_stop
 
 LINGER_SECONDS: Final = 2.0
 """How long the classes' own tasks, threads and exit handlers may delay the exit."""
+
+_GC_THRESHOLDS: Final = (10_000, 3, 3)
+"""With Python's 700, the collector keeps scanning the objects of calls that are under way."""
 
 _HELP: Final = """Run the actors of CLASSES. Several workers share them.
 
@@ -140,6 +144,7 @@ def command(
         raise SystemExit(check(client, import_classes(",".join(classes)), as_json=as_json))
     exit_on_stop()  # not for a check, which must not exit with 0 when it is interrupted
     unblock_streams()  # before the import, in which a module may give them to its log handlers
+    gc.set_threshold(*_GC_THRESHOLDS)  # likewise, so that a module's own setting wins
     settings["tls"] = _server_tls(listen_cert, listen_key)
     serving = worker(client, list(import_classes(",".join(classes))), **settings)
     # After the import, so that a module's own configuration wins; that may disable older loggers.

@@ -41,13 +41,19 @@ A = TypeVar("A")
 TIMEOUT_MS: Final = 30_000
 
 
-class Running(Protocol):
-    """The actor method that the current task runs in a worker. ``caller`` sends its calls."""
+class WorkerScope(Protocol):
+    """The worker through which a handle of ``quorate.actor`` calls."""
 
     caller: Caller
 
     def future(self) -> Any:
-        """Create a future that the method's task can await."""
+        """Create a future that the current task can await."""
+
+
+class Running(Protocol):
+    """The actor method that the current task runs in a worker. ``caller`` sends its calls."""
+
+    caller: Caller
 
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
         """Start a call from this method; return a function that cancels it.
@@ -82,7 +88,9 @@ class Scope(NamedTuple):
 class Handle:
     """A proxy for one remote actor; its attributes are the actor's commands and queries."""
 
-    def __init__(self, scope: Scope | Running, key: object, cls: type, timeout_ms: float) -> None:
+    def __init__(
+        self, scope: Scope | WorkerScope, key: object, cls: type, timeout_ms: float
+    ) -> None:
         if not isinstance(key, str):
             raise UsageError(f"an actor's key is a str, not {key!r}; pass the key first")
         try:
@@ -123,7 +131,7 @@ class Handle:
 class Target(NamedTuple):
     """The actor that a handle calls (class name and key), through which client, and the timeout."""
 
-    scope: Scope | Running
+    scope: Scope | WorkerScope
     kind: str
     key: str
     timeout_ms: int

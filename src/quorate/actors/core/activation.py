@@ -21,7 +21,7 @@ from quorate.actors.core.executor import Executor
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.actors.core.joining import JoinedCalls
-from quorate.actors.core.method_run import MethodRun, Outcome
+from quorate.actors.core.method_run import Outcome, SuspendedRuns
 from quorate.actors.core.queries import Queries, Seen
 from quorate.actors.core.record import CachedRecord
 from quorate.actors.core.wakeups import MAIL, WakeupSchedule
@@ -34,9 +34,6 @@ from quorate.protocol.actor_layout import Actor
 class Activation:
     """An actor in memory. One fiber does its work, while ``is_working``; queries run beside it."""
 
-    is_working = _was_woken = _has_ended = False
-    _refusals = 0  # how many saves in a row the cluster has refused
-
     def __init__(
         self,
         actor: Actor,
@@ -44,12 +41,14 @@ class Activation:
         hold: Hold,
         wakeups: WakeupSchedule,
         suspects: SuspectQueue,
-        suspended: dict[MethodRun, None],
+        suspended: SuspendedRuns,
         announce_call: Callable[[Actor], None],
         on_ended: Callable[[Actor], None],
     ) -> None:
         self.actor, self._code, self._hold, self._wakeups = actor, code, hold, wakeups
         self._host, self._store, self._on_ended = hold.host, hold.store, on_ended
+        self.is_working = self._was_woken = self._has_ended = False
+        self._refusals = 0  # how many saves in a row the cluster has refused
         self._executor = Executor(
             actor, code, hold, suspended, self._begin_queries, self._start_fiber
         )
@@ -73,15 +72,17 @@ class Activation:
         """Queue a call. A query that needs no lock, or has it, begins once the actor is loaded."""
         if job.is_query and (not job.is_joined or self.joins.is_held_by(job.joint)):
             self._add_query(job)
-            return
-        was_working = self.is_working
-        self._start_fiber()
-        if job.is_joined:
-            self.joins.on_call(job)
-            if was_working:
-                self.joins.search_while_queued()
-        else:
+        elif not job.is_joined:
+            self._start_fiber()
             self.backlog.add_call(job)
+        elif self.is_working:
+            self._start_fiber()
+            self.joins.on_call(job)
+            self.joins.search_while_queued()
+        else:  # it shares no save, so it need not wait for other calls
+            self.joins.on_call(job)
+            self.is_working = True
+            self._hold.fibers.advance(self._work())
 
     def wake(self) -> None:
         """Make the actor look for messages and due reminders."""
@@ -141,7 +142,7 @@ class Activation:
                 yield from self._load()
             elif joins.shares.must_reload and not record.is_writing:
                 joins.shares.must_reload, self._record = False, None
-            elif executor.must_discard:
+            elif executor.must_discard():
                 yield executor.exit
             elif self._queries.jobs and not all(self._queries.jobs.values()):
                 yield from self._admit_queries(record)
@@ -158,7 +159,7 @@ class Activation:
                 yield from joins.wait_for_readers(is_urgent=self._has_work())
             elif self._hold.is_closing or (self.backlog.resume_ms and self.backlog.is_deferred()):
                 break
-            elif self.backlog.has_unread:
+            elif self.backlog.has_unread():
                 yield from self.backlog.read_messages()
             elif self.backlog.peek(record) is not None:
                 batch = self._begin_batch(record)
@@ -195,7 +196,7 @@ class Activation:
 
     def _has_work(self) -> bool:
         has_calls = self.backlog.calls or self.joins.queue or self._queries.jobs
-        return bool(has_calls) or self._was_woken or self.backlog.has_unread
+        return bool(has_calls) or self._was_woken or self.backlog.has_unread()
 
     def _end_fiber(self) -> None:
         """Arrange the actor's next wake-up, or end the activation if it was deactivated."""

@@ -50,7 +50,6 @@ class Backlog:
         """The path of the znode of the message named ``mail`` in the partition's inbox."""
         return f"{folder_of(self._actor.kind, self._actor.partition, 'inbox')}/{mail}"
 
-    @property
     def has_unread(self) -> bool:
         """Whether a message is ready to run, but ``read_messages`` must fetch it first."""
         key, wakeups = self._actor.key, self._wakeups
@@ -98,7 +97,7 @@ class Backlog:
 
     def has_job(self, record: CachedRecord) -> bool:
         """Whether a call, a message or a due reminder waits."""
-        return self.has_unread or self.peek(record) is not None
+        return self.has_unread() or self.peek(record) is not None
 
     def take(self, job: Job) -> None:
         """Remove the job that ``peek`` has returned."""

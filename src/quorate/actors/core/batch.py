@@ -134,7 +134,9 @@ class Batch:
         self._last_run = run
         if run.wants_exit:
             executor.request_exit()
-        self._size_bytes += len(job.answer) + sum(len(it) + 100 for _, it in record.outbox[sent:])
+        self._size_bytes += len(job.answer)
+        for _, letter in record.outbox[sent:]:
+            self._size_bytes += len(letter) + 100
         if job.ask is None:
             self._complete(job, is_replaced=job.method in run.reminders)
         elif has_effect and not job.is_query:

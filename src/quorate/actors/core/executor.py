@@ -10,7 +10,15 @@ from quorate.actors.core import deadlocks
 from quorate.actors.core.code import Code, Instance
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
-from quorate.actors.core.method_run import Begin, Done, MethodRun, Outcome, Waiters, failure
+from quorate.actors.core.method_run import (
+    Begin,
+    Done,
+    MethodRun,
+    Outcome,
+    SuspendedRuns,
+    Waiters,
+    failure,
+)
 from quorate.actors.core.record import CachedRecord
 from quorate.client.core.actors.fibers import Steps, Wait
 from quorate.client.core.actors.host import Stop
@@ -32,7 +40,7 @@ class Executor:
         actor: Actor,
         code: Code,
         hold: Hold,
-        suspended: dict[MethodRun, None],
+        suspended: SuspendedRuns,
         on_entered: Callable[[CachedRecord], None],
         on_unblocked: Callable[[], None],
     ) -> None:
@@ -90,7 +98,6 @@ class Executor:
         """Ask that the actor be deactivated before its next command."""
         self.must_exit = True
 
-    @property
     def must_discard(self) -> bool:
         """Whether the object must end now, although the activation stays."""
         if self.must_exit:  # its ``__aexit__`` may cancel the work that keeps the activation
@@ -110,8 +117,9 @@ class Executor:
         self, record: CachedRecord, job: Job, waiters: Waiters
     ) -> Steps[tuple[MethodRun, Outcome, bool]]:
         """Run a command, and apply its effects to ``record``. The flag says whether it had any."""
-        assert self.command not in self._suspended, "an actor runs one command at a time"
-        run = MethodRun(self._actor, job, self._hold, self._suspended, waiters, record.reminders)
+        assert self.command not in self._suspended.runs, "an actor runs one command at a time"
+        reminders = record.content.reminders
+        run = MethodRun(self._actor, job, self._hold, self._suspended, waiters, reminders)
         self.command = run
         if self.instance is not None and (
             self.is_outdated or record.state is None or not self.instance.prepare(record.state, run)
@@ -123,7 +131,10 @@ class Executor:
         if run.doom:
             return run, Outcome(run.doom), False
         assert record.state is not None
-        outcome: Outcome = yield partial(run.start, partial(instance.command, record.state))
+        run.start(partial(instance.command, record.state))
+        # The method may have stopped its worker, and a fiber stops only where it yields.
+        ended = None if self._hold.fibers.is_stopped else run.outcome
+        outcome: Outcome = ended or (yield run.wait)
         if run.has_leaked_tasks:
             self.must_exit = self.is_outdated = True
         self._hold.counts["queries" if job.is_query else "commands"] += not run.has_yielded
@@ -180,7 +191,8 @@ class Executor:
 
     def _encode_messages(self, run: MethodRun) -> Steps[list[tuple[Actor, bytes]]]:
         hold, messages = self._hold, []
-        for cls, key, asked, *_ in run.sends:
+        for each in run.sends:
+            cls, key, asked = each.cls, each.key, each.asked
             partitions = yield from hold.store.prepare(cls.name, hold.settings.partitions, cls)
             letter = Letter(hold.host.unique(12).hex(), asked, hold.host.date_ms())
             messages.append((Actor(cls.name, partition_of(key, partitions), key), encode(letter)))

@@ -25,19 +25,18 @@ class Job:
         answer: the result of its latest run. ``Batch`` sets this, ``status`` and ``conflicts``.
     """
 
-    ask: Ask | None = None
-    joint: Joint | None = None
-    letter: Letter | None = None
-    reminder: Reminder | None = None
-    mail, answer, status = "", b"", Status.DONE
-    is_suspect = is_query = is_joined = False
-    due_ms = conflicts = 0
-    _peer: Peer | None = None
-    _on_reply: Callable[[Ask], None] | None = None  # None once the call is answered
-
     def __init__(self, name: str, date_ms: int, asked: bytes) -> None:
         self.id, self.date_ms, self.asked = name, date_ms, asked
+        self.ask: Ask | None = None
+        self.joint: Joint | None = None
+        self.letter: Letter | None = None
+        self.reminder: Reminder | None = None
+        self.mail, self.answer, self.status = "", b"", Status.DONE
+        self.is_suspect = self.is_query = self.is_joined = False
+        self.due_ms = self.conflicts = 0
         self.lost: dict[int, None] = {}
+        self._peer: Peer | None = None
+        self._on_reply: Callable[[Ask], None] | None = None  # None once the call is answered
 
     @staticmethod
     def of_call(ask: Ask, peer: Peer, now_ms: int, on_reply: Callable[[Ask], None]) -> Job:

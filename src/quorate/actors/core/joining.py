@@ -13,7 +13,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec import Struct
 
 from quorate.actors.core import deadlocks
 from quorate.actors.core.backlog import Backlog
@@ -39,7 +41,7 @@ STREAK_MAX: Final = 16
 BEHIND_MAX: Final = 64
 
 
-class _Waiting(NamedTuple):
+class _Waiting(Struct):
     since_ms: int
     behind: dict[Actor, wire.Age]  # the actors that wait for the call, as in ``Behind``
 
@@ -101,7 +103,7 @@ class JoinedCalls:
         behind = dict.fromkeys(job.joint.held, job.joint.age)
         self.queue[job], self._is_expected = _Waiting(self._host.now_ms(), behind), False
         self._resume()
-        if job in self.queue:
+        if self._executor.command is not None and job in self.queue:
             self._check_deadlock(job)
 
     def search_while_queued(self) -> None:
@@ -213,9 +215,9 @@ class JoinedCalls:
 
     def on_behind(self, news: wire.Behind) -> None:
         """Handle a deadlock probe: note who waits for a call queued here, and look for a cycle."""
-        for job, (since_ms, behind) in list(self.queue.items()):
-            if job.joint and job.joint.id == news.joint and len(behind) < BEHIND_MAX:
-                self.queue[job] = _Waiting(since_ms, dict(news.actors) | behind)
+        for job, waiting in list(self.queue.items()):
+            if job.joint and job.joint.id == news.joint and len(waiting.behind) < BEHIND_MAX:
+                waiting.behind = dict(news.actors) | waiting.behind
                 self._check_deadlock(job)
 
     def on_awaiting(self, callee: Actor) -> None:
@@ -283,7 +285,7 @@ class JoinedCalls:
         assert job.joint is not None
         assert self.joint is None and not record.is_dirty, "an abort must undo nothing else"
         self._hold.note_join()
-        self.joint, self._ending, joining = job.joint, None, self._host.unique(8)
+        self.joint, self._ending, joining = job.joint, None, self._hold.caller.new_id()
         event: Job | Ending = job
         wants_exit, change = False, record.check(self._hold.name)
         while isinstance(event, Job):
@@ -358,12 +360,17 @@ class JoinedCalls:
 
 def reply_of(run: MethodRun, outcome: Outcome, change: Change | None) -> Reply:
     """The reply to a joined call, with what the actor and its own callees would write."""
-    changes, doom = [*run.changes.values(), *filter(None, [change])], run.doom
+    changes, doom = [*run.changes.values()], run.doom
+    if change is not None:
+        changes.append(change)
     if run.job.is_query:
         doom = b""  # it has no effect to undo
     if outcome.state is None and (run.has_commanded or run.has_leaked_tasks):
         doom = doom or outcome.answer  # only an abort undoes the work of callees and leaked tasks
-    if sum(each.size_bytes for each in changes) > wire.RESULT_BYTES_MAX:
+    size_bytes = 0
+    for each in changes:
+        size_bytes += each.size_bytes
+    if size_bytes > wire.RESULT_BYTES_MAX:
         changes, doom = [], failed("its transaction is too large; nothing changed")
     status, doom = (Status.CONFLICT, b"") if run.is_conflict else (Status.DONE, doom)
     return Reply(0, status, outcome.answer, changes, doom, list(run.job.lost))

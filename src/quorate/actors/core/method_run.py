@@ -10,8 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from hashlib import blake2b
 from itertools import islice
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from quorate.actors.core.hold import Hold
@@ -19,7 +20,7 @@ from quorate.actors.core.job import Job
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.caller import Call, Then
 from quorate.client.core.actors.fibers import Wait
-from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.host import Host, Stop
 from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.wire import Age, Change, Ending, Joint, Lock, Reply, Status
 from quorate.errors import CallFailed, UsageError
@@ -34,7 +35,7 @@ _HELD_MAX: Final = 16  # a search finds the cycles through any others
 _PROBES_MAX: Final = 1_000
 
 
-class Outcome(NamedTuple):
+class Outcome(Struct, frozen=True):
     """How a run of a method has ended.
 
     Attributes:
@@ -50,7 +51,7 @@ class Outcome(NamedTuple):
     is_refusal: bool = False
 
 
-class Callee(NamedTuple):
+class Callee(Struct, frozen=True):
     """An actor, with an encoded call of one of its methods."""
 
     cls: Description
@@ -76,6 +77,36 @@ class Waiters(Protocol):
         """Note that the command now waits for ``callee``, which may complete a deadlock."""
 
 
+class SuspendedRuns:
+    """Times out a partition's suspended runs. They share one timer, since nearly all end in time.
+
+    Attributes:
+        runs: each with its deadline, the earliest first; 0 once that has passed.
+    """
+
+    def __init__(self, host: Host, timeout_ms: int) -> None:
+        self.runs: dict[MethodRun, int] = {}
+        self._host, self._timeout_ms, self._has_timer = host, timeout_ms, False
+
+    def add(self, run: MethodRun) -> None:
+        """List a run, which removes itself when it ends."""
+        self.runs[run] = self._host.now_ms() + self._timeout_ms
+        if not self._has_timer:
+            self._has_timer = True
+            self._host.later(self._timeout_ms, self._expire)
+
+    def _expire(self) -> None:
+        now_ms = self._host.now_ms()
+        for run, due_ms in list(self.runs.items()):
+            if due_ms > now_ms:
+                self._host.later(due_ms - now_ms, self._expire)
+                return
+            if due_ms:
+                self.runs[run] = 0
+                run.time_out()
+        self._has_timer = False
+
+
 class MethodRun:
     """One run of a query, of ``__aenter__`` or ``__aexit__``, or, with ``waiters``, of a command.
 
@@ -92,23 +123,25 @@ class MethodRun:
         wants_exit: set by ``quorate.deactivate``.
         deletes: the method has called ``quorate.delete``.
         has_commanded: a command of another actor has joined through this run.
+        outcome: how it has ended; None until then.
         gives_way: it was undone for a call that may be queued behind it.
     """
 
-    is_conflict = has_leaked_tasks = has_yielded = is_over = has_failed = wants_exit = False
-    deletes = has_commanded = gives_way = _was_cancelled = False
-    leftovers: tuple[Wait, ...] = ()
-    doom, _sent_bytes = b"", 0
-    _unserved_ms: int | None = None  # since when a callee's partition has had no worker
-    _stop: Stop | None = None
-    _stop_timer: Stop | None = None
+    # Without slots, CPython is much slower at objects with over 30 attributes.
+    __slots__ = (
+        "_call_counts", "_calls", "_hold", "_old_reminders", "_probes", "_sent_bytes", "_stop",
+        "_suspended", "_then", "_unjoined", "_unserved_ms", "_waiters", "_was_cancelled", "actor",
+        "began_ms", "caller", "changes", "deletes", "doom", "fence", "gives_way", "has_commanded",
+        "has_leaked_tasks", "has_yielded", "host", "is_command", "is_conflict", "is_over", "job",
+        "joint", "leftovers", "on_bug", "outcome", "reminders", "sends", "waiting", "wants_exit",
+    )  # fmt: skip
 
     def __init__(
         self,
         actor: Actor,
         job: Job,
         hold: Hold,
-        suspended: dict[MethodRun, None],
+        suspended: SuspendedRuns,
         waiters: Waiters | None = None,
         old_reminders: dict[str, Reminder] | None = None,
     ) -> None:
@@ -116,7 +149,15 @@ class MethodRun:
         self.host, self.caller, self.fence = hold.host, hold.caller, hold.lock.fence
         self.began_ms, self.joint, self.on_bug = self.host.now_ms(), job.joint, hold.on_error
         self._hold, self._suspended, self._waiters = hold, suspended, waiters
-        self._old_reminders, self._timeout_ms = old_reminders or {}, hold.settings.call_timeout_ms
+        self._old_reminders, self.doom, self._sent_bytes = old_reminders or {}, b"", 0
+        self.is_conflict = self.has_leaked_tasks = self.has_yielded = self.is_over = False
+        self.wants_exit = self.deletes = self.has_commanded = False
+        self.gives_way = self._was_cancelled = False
+        self.outcome: Outcome | None = None
+        self.leftovers: tuple[Wait, ...] = ()
+        self._unserved_ms: int | None = None  # since when a callee's partition has had no worker
+        self._stop: Stop | None = None
+        self._then: Done | None = None
         self.sends: list[Callee] = []
         self.reminders: dict[str, Reminder | None] = {}
         self.changes: dict[Actor, Change] = {}
@@ -128,25 +169,33 @@ class MethodRun:
 
     # ---- for the core --------------------------------------------------------------------------
 
-    def start(self, begin: Begin, then: Done) -> None:
-        """Start the method. If it suspends, list the run in ``suspended`` and set its timeout."""
-        self._stop = begin(self, partial(self._on_done, then))
+    def start(self, begin: Begin, then: Done | None = None) -> None:
+        """Start the method. If it suspends, list the run in ``suspended``."""
+        self._then = then
+        self._stop = begin(self, self._on_done)
         if not self.is_over:
-            self._suspended[self] = None
-            self._stop_timer = self.host.later(self._timeout_ms, self._time_out)
+            self._suspended.add(self)
 
-    def _time_out(self) -> None:
-        timeout_ms = self._timeout_ms
+    def wait(self, then: Done) -> None:
+        """Pass on the outcome of a run that was started without ``then``."""
+        if self.outcome is None:
+            self._then = then
+        else:
+            then(self.outcome)
+
+    def time_out(self) -> None:
+        """Cancel the method, because it has run for too long."""
+        timeout_ms = self._hold.settings.call_timeout_ms
         self.doom = self.doom or failed(f"it ran for more than {timeout_ms} ms; nothing changed")
         self._hold.counts["timeouts"] += 1
-        self._stop_timer = self.host.later(_CANCEL_AGAIN_MS, self._cancel_again)
+        self.host.later(_CANCEL_AGAIN_MS, self._cancel_again)
         self.cancel()
 
     def _cancel_again(self) -> None:
         """Keep cancelling a method that has timed out, since its ``finally`` may hang as well."""
-        self.host.report(f"{self.actor}.{self.job.method} goes on; it is cancelled again")
-        self._stop_timer = self.host.later(_CANCEL_AGAIN_MS, self._cancel_again)
         if self._stop is not None:
+            self.host.report(f"{self.actor}.{self.job.method} goes on; it is cancelled again")
+            self.host.later(_CANCEL_AGAIN_MS, self._cancel_again)
             self._stop()
 
     def cancel(self) -> None:
@@ -182,14 +231,11 @@ class MethodRun:
         self.is_conflict, self.gives_way = True, gives_way
         self.cancel()
 
-    def _on_done(self, then: Done, outcome: Outcome) -> None:
+    def _on_done(self, outcome: Outcome) -> None:
         assert not self.is_over, "a run ends once"
         self.is_over, self._stop = True, None  # the task refers to the run, and both must be freed
-        if self._stop_timer is not None:
-            self._stop_timer()
-            self._stop_timer = None
-            del self._suspended[self]
-        for call, on_reply in list(self.waiting.items()):
+        self._suspended.runs.pop(self, None)
+        for call, on_reply in list(self.waiting.items()) if self.waiting else ():
             self._abandon_call(call, "it has ended before its call of")
             if call.ask.is_query and call in self._calls and self.caller.failure is None:
                 self.call_unjoined(self._calls[call], on_reply)  # for a task that goes on
@@ -199,8 +245,14 @@ class MethodRun:
             outcome = Outcome(self.doom, reason=_reason_of(self.doom))
         elif not outcome.answer:
             outcome = failure(outcome.reason)
-        self.has_failed = outcome.state is None
-        then(outcome)
+        self.outcome, then, self._then = outcome, self._then, None
+        if then is not None:
+            then(outcome)
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the run has ended, and is undone."""
+        return self.outcome is not None and self.outcome.state is None
 
     def release_callees(self, ending: Ending) -> None:
         """Send the transaction's outcome to the called actors, so that they can take other work."""
@@ -274,31 +326,34 @@ class MethodRun:
 
         A query shares its actor with those of other transactions, unless it is ``for_update``.
         """
-        cls, key, asked, is_query, timeout_ms = callee
+        cls, key, is_query = callee.cls, callee.key, callee.is_query
         assert not self.is_over, "only a running method has callees"
-        if self.joint is None:
+        if (joint := self.joint) is None:
             age, path = (self.job.date_ms, self.job.id), self._hold.lock.path
             # Two readers that go on to write deadlock, and would do so again.
             least = Lock.EXCLUSIVE if self.job.conflicts else Lock.SHARED
-            self.joint = Joint(self.host.unique(8), age, path, self._timeout_ms, [], [], least)
-        chain = [*self.joint.chain, self.actor]
-        if not is_query and any((each.kind, each.key) == (cls.name, key) for each in chain):
-            raise CallFailed(describe_cycle([*chain, Actor(cls.name, 0, key)]))
+            span_ms = self._hold.settings.call_timeout_ms
+            joint = self.joint = Joint(self.caller.new_id(), age, path, span_ms, [], [], least)
+        chain, held = [*joint.chain, self.actor], [self.actor]
+        for each in () if is_query else chain:
+            if each.key == key and each.kind == cls.name:
+                raise CallFailed(describe_cycle([*chain, each]))
         if self.is_conflict or self._hold.fibers.is_stopped:
             then(None)
             return lambda: None
-        held = list(dict.fromkeys([*self.joint.held, self.actor, *islice(self.changes, _HELD_MAX)]))
-        lock = Lock.EXCLUSIVE if for_update else self.joint.lock
+        if joint.held or self.changes:
+            held = list(dict.fromkeys([*joint.held, *held, *islice(self.changes, _HELD_MAX)]))
+        lock = Lock.EXCLUSIVE if for_update else joint.lock
         call = self.caller.call(
             cls.name,
             key,
-            asked,
+            callee.asked,
             lambda reply: self._on_reply(call, reply),
             is_query=is_query,
             described=cls,
-            timeout_ms=timeout_ms,
-            joint=replace(self.joint, chain=chain, held=held, lock=lock),
-            name=self._next_call_id(cls.name, key, method_of(asked)),
+            timeout_ms=callee.timeout_ms,
+            joint=Joint(joint.id, joint.age, joint.hold, joint.span_ms, chain, held, lock),
+            name=self._next_call_id(cls.name, key, method_of(callee.asked)),
         )
         self.waiting[call] = then
         self._calls[call] = callee
@@ -343,8 +398,8 @@ class MethodRun:
             then(reply)
             return
         self.has_commanded |= bool(reply.changes) and not call.ask.is_query
-        if not self.is_conflict:  # one crash breaks several calls, but must count once
-            self.job.lost.update(dict.fromkeys(reply.lost[-1:]))
+        if reply.lost and not self.is_conflict:  # one crash breaks several calls, but counts once
+            self.job.lost[reply.lost[-1]] = None
         self.doom = self.doom or reply.doom
         self.is_conflict |= reply.status is not Status.DONE
         for change in reply.changes:
@@ -357,6 +412,8 @@ class MethodRun:
 
     def _merge(self, change: Change) -> None:
         known = self.changes.setdefault(change.actor, change)
+        if known is change:
+            return
         # An actor that has left the transaction and joined again has lost its earlier steps.
         are_writes = bool(known.record and change.record)
         self.is_conflict |= (
@@ -383,8 +440,7 @@ def _reason_of(answer: bytes) -> str:
 
 
 def _is_well_formed(change: Change) -> bool:
-    actors = [change.actor, *(receiver for receiver, _ in change.posts)]
-    has_hold = bool(change.hold.strip(".")) and "/" not in change.hold
-    return has_hold and all(
-        it.kind.isidentifier() and len(it.key) <= KEY_BYTES_MAX for it in actors
-    )
+    for each, _ in [(change.actor, b""), *change.posts]:
+        if not each.kind.isidentifier() or len(each.key) > KEY_BYTES_MAX:
+            return False
+    return bool(change.hold.strip(".")) and "/" not in change.hold

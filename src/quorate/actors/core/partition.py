@@ -11,7 +11,7 @@ from quorate.actors.core.crash_marks import SuspectQueue
 from quorate.actors.core.deadlocks import BREAK, WAITS, Vertex
 from quorate.actors.core.hold import Hold, Phase
 from quorate.actors.core.job import Job
-from quorate.actors.core.method_run import MethodRun
+from quorate.actors.core.method_run import SuspendedRuns
 from quorate.actors.core.pool import ActivationPool
 from quorate.actors.core.wakeups import WakeupSchedule
 from quorate.client.core.actors.fibers import Fibers, Steps
@@ -58,7 +58,8 @@ class Partition:
         self.wakeups = WakeupSchedule(
             self._hold, self.active, pool.make_room, self._wake, self._on_message_deleted
         )
-        self._suspended: dict[MethodRun, None] = {}  # each run adds and removes itself
+        self._timeouts = SuspendedRuns(self.host, settings.call_timeout_ms)
+        self._suspended = self._timeouts.runs
         self._has_begun, self._takes_joins = False, True
         self._partitions = self._store.prepared.get(code.name, settings.partitions)
         self._due_ms = 0  # the deadline of the drain
@@ -143,19 +144,19 @@ class Partition:
 
     def _activate(self, key: str) -> Activation:
         """Return the activation of ``key``, created if need be, and mark it as recently used."""
-        if key not in self.active:
+        if (found := self.active.get(key)) is None:
             assert self._hold.is_serving, "only the holder of the lock activates actors"
-            self.active[key] = Activation(
+            found = self.active[key] = Activation(
                 Actor(self.code.name, self.number, key),
                 self.code,
                 self._hold,
                 self.wakeups,
                 self._suspects,
-                self._suspended,
+                self._timeouts,
                 *self._callbacks,
             )
-        self._pool.touch(self.active[key])
-        return self.active[key]
+        self._pool.touch(found)
+        return found
 
     def _wake(self, key: str) -> None:
         self._activate(key).wake()

@@ -31,8 +31,8 @@ class ActivationPool:
 
     def announce_call(self, callee: Actor) -> None:
         """If ``callee`` is active in this worker, tell it that a joined call is on its way."""
-        if callee in self._used:
-            self._used[callee][0].joins.expect_call()
+        if (used := self._used.get(callee)) is not None:
+            used[0].joins.expect_call()
 
     def make_room(self) -> bool:
         """Return whether another activation fits now. If not, begin to evict the oldest ones."""

@@ -25,7 +25,6 @@ ANSWERS_BYTES_MAX: Final = 256 << 10
 STALE_BYTES_MAX: Final = 256
 """Answers that nobody needs stay in the record of an idle actor only if not worth a write."""
 _NO_FIELDS: Final = records.encode({})
-_path_of: Final = lru_cache(maxsize=4_096)(Actor.path)
 
 
 class CachedRecord:
@@ -47,9 +46,6 @@ class CachedRecord:
         removal_ms: the date of the alarm for a deleted actor, in case its worker cannot remove it.
     """
 
-    is_unseen = is_in_the_way = is_writing = False
-    removal_ms = 0
-
     def __init__(self, actor: Actor, code: Code, znode: Znode | None) -> None:
         self.actor, self.code = actor, code
         self.version = ABSENT if znode is None else znode.version
@@ -57,7 +53,8 @@ class CachedRecord:
         record = records.decode(self.data, Record)
         self.content, self.is_foreign = record or Record(), record is None
         self.outbox: list[tuple[Actor, bytes]] = []
-        self.is_dirty = False
+        self.is_dirty = self.is_unseen = self.is_in_the_way = self.is_writing = False
+        self.removal_ms = 0
         self._saved = self.content.state, self.content.reminders
         state = code.fit(record.state) if record else "its znode holds other data, or a later form"
         self.defect = state if isinstance(state, str) else ""
@@ -192,7 +189,8 @@ class CachedRecord:
     def change(self, alarms: Mapping[str, int], date_ms: int) -> Change:
         """What a save must write, given the stored ``alarms``. Drops old or excess answers."""
         record = self.content
-        self._drop_old_answers(date_ms)
+        if record.answers:
+            self._drop_old_answers(date_ms)
         assert not self.is_foreign, "data that is no record is never overwritten"
         dates = (alarms.get(self.actor.key, 0), self.alarm_ms)
         return Change(self.actor, self.version, records.encode(record), dates, list(self.outbox))
@@ -220,23 +218,39 @@ class CachedRecord:
 
 def guards_of(store: Store, changes: list[Change]) -> list[Request[Any]]:
     """The operations that check the hold of each partition from which an actor has joined."""
-    holds = {f"{folder_of(*it.actor[:2], 'lock')}/{it.hold}": None for it in changes if it.hold}
-    return [requests.check(*store.at(hold), None) for hold in holds]
+    guards: dict[Request[Any], None] = {}
+    for each in changes:
+        if each.hold:
+            guards[_guard_of(store.host.root, each.actor[:2], each.hold)] = None
+    return list(guards)
+
+
+@lru_cache(maxsize=4_096)
+def _guard_of(root: str, place: tuple[str, int], hold: str) -> Request[Any]:
+    path = f"{folder_of(*place, 'lock')}/{hold}"
+    return requests.check((root + path).encode(), path, None)
+
+
+@lru_cache(maxsize=4_096)
+def _paths_of(root: str, actor: Actor) -> tuple[bytes, str]:
+    path = actor.path("state")
+    return (root + path).encode(), path
 
 
 def parts_of(store: Store, change: Change) -> list[Request[Any]]:
     """The operations of a transaction that write one actor's record, alarm and sent messages."""
-    actor, (old_ms, new_ms), path = change.actor, change.alarms, _path_of(change.actor, "state")
+    actor, (old_ms, new_ms) = change.actor, change.alarms
+    wire_path, path = _paths_of(store.host.root, actor)
     parts: list[Request[Any]] = []
     if not change.record:
         is_absent = change.version == ABSENT  # only an actor without fields joins like that
-        return [] if is_absent else [requests.check(*store.at(path), change.version)]
+        return [] if is_absent else [requests.check(wire_path, path, change.version)]
     if change.version == requests.VERSION_MAX:  # the next version would be negative
         parts.append(store.deletion(path, change.version))
     if change.version in (ABSENT, requests.VERSION_MAX):
         parts.append(store.creation(path, change.record))
     else:
-        parts.append(requests.set_data(*store.at(path), change.record, change.version))
+        parts.append(requests.set_data(wire_path, path, change.record, change.version))
     if old_ms and old_ms != new_ms:
         parts.append(store.deletion(actor.alarm(old_ms)))
     if new_ms and old_ms != new_ms:

@@ -37,9 +37,8 @@ class Shares:
     ``must_reload`` says that one may have failed for an outdated record; the activation clears it.
     """
 
-    must_reload = False
-
     def __init__(self, key: str, hold: Hold) -> None:
+        self.must_reload = False
         self.held: dict[bytes, Share] = {}
         self._key, self._hold, self._polled_ms = key, hold, 0
 

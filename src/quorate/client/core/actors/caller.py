@@ -47,16 +47,14 @@ class Call:
         obstacle: why the call has no answer yet, for the timeout's message.
     """
 
-    stop_timer: Stop | None = None
-    is_over = False
-
     def __init__(self, ask: Ask, due_ms: int, then: Then) -> None:
         self.ask, self.due_ms, self._then = ask, due_ms, then
         self.route: Route | None = None
         self.link: Link[Call] | None = None
         self.written_to: Channel | None = None
         self.lost: dict[int, int] = {}
-        self.obstacle, self.pause_ms = "", 1
+        self.stop_timer: Stop | None = None
+        self.obstacle, self.pause_ms, self.is_over = "", 1, False
 
     def end(self, outcome: Reply | Exception) -> None:
         """Pass on the outcome, once; then drop the callback, which may refer to the call."""
@@ -99,6 +97,11 @@ class Caller:
         self._links: dict[str, Link[Call]] = {}
         self._actors: dict[tuple[str, str, int | None], Actor] = {}  # saves hashing their keys
         self._serial, self._is_scan_due = 0, False
+
+    def new_id(self) -> bytes:
+        """An id that no caller has made before. Unlike a random one, it takes no system call."""
+        self._serial += 1
+        return f"{self.id}{self._serial}".encode()
 
     def call(
         self,

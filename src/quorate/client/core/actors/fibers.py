@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, TypeAlias, TypeVar
 
+from msgspec import Struct
+
 T = TypeVar("T")
 
 Wait: TypeAlias = Callable[[Callable[..., None]], object]
@@ -24,9 +26,8 @@ class Fibers:
     def advance(self, steps: Steps[object], value: object = None) -> None:
         """Start or resume a generator, and run it until it waits."""
         while not self.is_stopped:
-            resume = _Resume()
             try:
-                steps.send(value)(resume)
+                steps.send(value)((resume := _Resume()).call)
             except StopIteration:
                 return
             except Exception as error:
@@ -38,22 +39,19 @@ class Fibers:
             value = resume.value
 
 
-class _Resume:
-    """The callback that resumes a waiting generator. Calls after the first are ignored.
+class _Resume(Struct, eq=False):
+    """Its ``call`` resumes a waiting generator. Calls after the first are ignored.
 
     An inner generator may have the only other reference to it, through a request. If the collector
     closed that one first, the outer one would be freed during the close, and Python would print
     "generator already executing". So it refers to itself for as long as it refers to the fiber.
     """
 
-    __slots__ = ("value", "waiting", "was_called")
+    waiting: tuple[_Resume, Fibers, Steps[object]] | None = None
+    was_called: bool = False
+    value: object = None
 
-    def __init__(self) -> None:
-        self.waiting: tuple[_Resume, Fibers, Steps[object]] | None = None
-        self.was_called = False
-        self.value: object = None
-
-    def __call__(self, value: object = None) -> None:
+    def call(self, value: object = None) -> None:
         if not self.was_called:
             self.was_called, self.value = True, value
             if self.waiting is not None:

@@ -6,6 +6,8 @@ import hmac
 from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar
 
+from msgspec.structs import replace
+
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Pipe, Stop
@@ -76,7 +78,7 @@ class Link(wire.Channel, Generic[C]):
             self._caller.fail(call, error)
         self.close(str(error))
 
-    def on_opened(self, pipe: Pipe) -> None:
+    def on_opened(self, pipe: Pipe | wire.LocalPipe) -> None:
         """Begin the handshake."""
         super().on_opened(pipe)
         self.put(wire.Hello(wire.PROTOCOL, self._caller.id, self._nonce))
@@ -88,7 +90,7 @@ class Link(wire.Channel, Generic[C]):
             self._write(call)
 
     def _write(self, call: C) -> None:
-        ask = call.ask
+        ask = replace(call.ask)  # the next attempt changes the original
         ask.heard = self._acknowledged = self._heard
         ask.left_ms = call.due_ms - self._host.now_ms()
         call.written_to = self

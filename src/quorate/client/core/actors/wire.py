@@ -16,6 +16,7 @@ from __future__ import annotations
 import hmac
 from abc import ABC, abstractmethod
 from enum import IntEnum
+from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
@@ -113,7 +114,8 @@ class Change(Struct, array_like=True):
     @property
     def size_bytes(self) -> int:
         """An estimate of the bytes that this change writes: the record and the messages."""
-        return len(self.record) + sum(len(letter) + 100 for _, letter in self.posts)
+        posted = sum(len(letter) + 100 for _, letter in self.posts) if self.posts else 0
+        return len(self.record) + posted
 
 
 class Hello(Struct, array_like=True, tag=0):
@@ -204,6 +206,7 @@ class Behind(Struct, array_like=True, tag=6):
 Frame: TypeAlias = Hello | Proof | Ask | Over | Heard | Reply | Behind
 
 _decode: Final = msgpack.Decoder(Frame).decode
+_encode: Final = msgpack.Encoder().encode
 
 
 def digest(secret: bytes, role: bytes, address: str, *nonces: bytes) -> bytes:
@@ -217,9 +220,9 @@ class Channel(ABC):
     def __init__(self, host: Host) -> None:
         self.is_trusted = self.is_closed = self.is_congested = False
         self._host = host
-        self._pipe: Pipe | None = None
+        self._pipe: Pipe | LocalPipe | None = None
         self._unread = bytearray()
-        self._out: list[bytes] = []
+        self._out: list[Frame] = []
         self._is_flush_due = False
         self._stop_waiting = host.later(HANDSHAKE_MS, self._end_handshake)
 
@@ -233,7 +236,7 @@ class Channel(ABC):
         if not self.is_trusted:
             self.close(f"no handshake within {HANDSHAKE_MS} ms")
 
-    def on_opened(self, pipe: Pipe) -> None:
+    def on_opened(self, pipe: Pipe | LocalPipe) -> None:
         """Attach the newly opened connection; abort it if this channel is already closed."""
         self._pipe = pipe
         if self.is_closed:
@@ -259,11 +262,18 @@ class Channel(ABC):
         del unread[:at]
         return self.flush()
 
+    def on_frames(self, frames: list[Frame]) -> None:
+        """Handle frames from a ``LocalPipe``."""
+        self._is_flush_due = True
+        for frame in frames:
+            if not self.is_closed:
+                self._on_frame(frame)
+        self.flush()
+
     def put(self, frame: Frame, *, at_once: bool = False) -> None:
-        """Send a frame, unless the connection is closed."""
-        data = msgpack.encode(frame)
-        self._out += (len(data).to_bytes(4), data)
-        if len(self._out) >= 2 * BURST_MAX:
+        """Send a frame, unless the connection is closed. Nobody may change it afterwards."""
+        self._out.append(frame)
+        if len(self._out) >= BURST_MAX:
             self._write_out()
         elif not self._is_flush_due:
             if at_once:
@@ -279,8 +289,12 @@ class Channel(ABC):
 
     def _write_out(self) -> None:
         out, self._out = self._out, []
-        if out and self._pipe is not None and not self.is_closed:
-            self._pipe.write(b"".join(out))
+        if not out or self._pipe is None or self.is_closed:
+            return
+        if isinstance(self._pipe, LocalPipe):
+            self._pipe.deliver(out)
+        else:
+            self._pipe.write(b"".join([len(it).to_bytes(4) + it for it in map(_encode, out)]))
 
     def close(self, reason: str) -> None:
         """End the connection; idempotent."""
@@ -293,14 +307,14 @@ class Channel(ABC):
 
 
 class LocalPipe:
-    """An in-memory ``Pipe`` between a caller and a worker in the same process."""
+    """Connects a caller and a worker in the same process. It passes frames without encoding."""
 
     def __init__(self, host: Host, other: Channel) -> None:
         self._host, self._other = host, other
 
-    def write(self, data: bytes) -> None:
-        """Deliver bytes to the other end, in a later iteration of the event loop."""
-        self._host.later(0, lambda: self._other.on_data(data))
+    def deliver(self, frames: list[Frame]) -> None:
+        """Give frames to the other end, in a later iteration of the event loop."""
+        self._host.later(0, partial(self._other.on_frames, frames))
 
     def abort(self) -> None:
         """Close the other end."""
