@@ -72,6 +72,7 @@ class ActorClass:
             for each in dataclasses.fields(self.cls)
         )
         fields = set(self.layout.record.fields)
+        self.has_fields = bool(fields)
         getters = [it for it in self.methods.values() if is_getter(it.function, fields)]
         self.getters = {it.encode((), {}) for it in getters if not it.signature.parameters}
         codes = {

@@ -49,6 +49,7 @@ class Code(Protocol):
 
     name: str
     version: int
+    has_fields: bool
 
     def awaits(self, asked: bytes) -> bool:
         """Whether the method that the encoded call ``asked`` names can suspend."""

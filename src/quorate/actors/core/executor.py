@@ -185,6 +185,10 @@ class Executor:
             self._hold.host.report(self.describe_leftovers("the actor gets a higher fence"))
             self._hold.renew()
 
+    def close(self) -> None:
+        """Drop the callbacks of an activation that has ended."""
+        del self._on_entered, self._on_unblocked
+
     def forget_command(self) -> None:
         """Clear ``command``, once its save is over or its changes were sent to its caller."""
         self.command = None

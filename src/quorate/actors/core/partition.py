@@ -89,6 +89,8 @@ class Partition:
     def _serve(self) -> Steps[None]:
         yield from self.wakeups.read()
         self._hold.advance_to(Phase.SERVING)
+        if not self.code.has_fields:  # their records go when they leave memory, not with a worker
+            yield from self.wakeups.wake_stored()
         yield from self.wakeups.follow()
 
     # ---- calls ---------------------------------------------------------------------------------

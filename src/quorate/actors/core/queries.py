@@ -50,6 +50,10 @@ class Queries:
         self._hold, self._executor, self._joins = hold, executor, joins
         self._settle = settle
 
+    def close(self) -> None:
+        """Drop the callback of an activation that has ended."""
+        del self._settle
+
     def waiting(self) -> list[Job]:
         """The queries that wait for the actor's object."""
         return [job for job, has_begun in self.jobs.items() if not has_begun]

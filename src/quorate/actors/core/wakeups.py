@@ -88,6 +88,14 @@ class WakeupSchedule:
             if key is not None:
                 self.marked[key] = self._due[key] = None
 
+    def wake_stored(self) -> Steps[None]:
+        """Wake the actors that have a record but no alarm. Does nothing if the listing fails."""
+        at = self._store.at(self._hold.folder("state"))
+        (names,) = yield from self._store.send_retrying(lambda: [requests.children(*at)])
+        for key in map(layout.key_of, names if isinstance(names, list) else ()):
+            if key is not None and key not in self.alarms:
+                self._due[key] = None
+
     def follow(self) -> Steps[None]:
         """Watch the partition's inbox for ever, and wake the receiver of each new message."""
         while True:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import takewhile
+from itertools import count
 from typing import Final
 
 from quorate.actors.core.access import Access
@@ -92,7 +92,9 @@ class WorkerCore:
         self._members: list[MemberCore] = []
         self._watches: list[Watch] = []
         self._drain_timers: dict[str, Stop] = {}
-        self._peers: dict[Peer, None] = {}  # oldest first
+        self._peers: dict[Peer, int] = {}  # numbered in the order of their arrival
+        self._numbers = count()
+        self._trusted: dict[str, dict[Peer, None]] = {}  # by the id of their caller
         self._unauthenticated: dict[Peer, None] = {}
 
     # ---- start and stop ------------------------------------------------------------------------
@@ -312,7 +314,7 @@ class WorkerCore:
             self._on_request,
             self._on_closed,
         )
-        self._peers[peer] = self._unauthenticated[peer] = None
+        self._peers[peer], self._unauthenticated[peer] = next(self._numbers), None
         if self.is_over:
             peer.close("the worker has stopped")
         elif len(self._unauthenticated) > STRANGERS_MAX or len(self._peers) > PEERS_MAX:
@@ -322,8 +324,9 @@ class WorkerCore:
     def _on_trusted(self, peer: Peer) -> None:
         """Close a caller's older connections, so that no delayed call runs after its retry."""
         del self._unauthenticated[peer]
-        for older in list(takewhile(lambda each: each is not peer, self._peers)):
-            if older.caller == peer.caller:
+        self._trusted.setdefault(peer.caller, {})[peer] = None
+        for older in [*self._trusted[peer.caller], *self._unauthenticated]:
+            if older.caller == peer.caller and self._peers[older] < self._peers[peer]:
                 older.close("its caller has a newer connection")
 
     def _on_closed(self, peer: Peer) -> None:
@@ -331,6 +334,10 @@ class WorkerCore:
         if peer in self._unauthenticated:
             del self._unauthenticated[peer]
             self.counts["refused_connections"] += 1
+        elif same := self._trusted.get(peer.caller):
+            del same[peer]
+            if not same:
+                del self._trusted[peer.caller]
 
     def _on_request(self, frame: Ask | Over | Behind, peer: Peer) -> None:
         """Route a call, a transaction's outcome or a deadlock probe to the actor that it names."""
