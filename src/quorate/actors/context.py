@@ -69,7 +69,7 @@ class Handles:
 
     def __init__(self, caller: Caller) -> None:
         self.caller = caller
-        self.get = lru_cache(_HANDLES_MAX, typed=True)(partial(Handle, self))
+        self.get: Callable[..., Handle] = lru_cache(_HANDLES_MAX, typed=True)(partial(Handle, self))
 
     def future(self) -> Any:
         """Make a future with which the current task can await a reply."""
