@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import wraps
@@ -59,7 +60,9 @@ class Lock(Blocks):
         contender: Callable[..., ContenderCore],
         timeout_ms: float | None,
     ) -> None:
-        self.path: str = contender().parent  # also validates the arguments
+        first = contender()  # validates the arguments
+        self.path: str = first.parent
+        self._unused = {os.getpid(): first}  # its note names this process
         self._client = client
         self._engine = engine
         self._contender = contender
@@ -138,8 +141,8 @@ class Lock(Blocks):
         if due_ms is None and not wait:  # or recovering from a lost reply could take for ever
             due_ms = self._engine.now_ms() + 2 * self._engine.core.settings.request_timeout_ms
         while True:
-            contender = self._contender(wait=wait)
-            contender.worker = worker
+            contender = self._unused.pop(os.getpid(), None) or self._contender()
+            contender.wait, contender.worker = wait, worker
             if statement is not None:
                 statement.on_end(self._engine.posting(abandoning(contender)))
             try:
