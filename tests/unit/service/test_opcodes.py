@@ -50,7 +50,7 @@ ROWS = [
     (OpCode.SET_WATCHES2, pack(">qiiiii", 0, 0, 0, 0, 0, 0), 0, 0),
     (OpCode.ADD_WATCH, text(b"/a") + pack(">i", 1), 0, 4),
     (OpCode.WHO_AM_I, b"", 0, 4 + 4 + 2 + 4 + 8),
-    (OpCode.NEGOTIATE, bytes(20), 0, 20),
+    (OpCode.NEGOTIATE, bytes(20), 0, 25),
     (OpCode.CLOSE_SESSION, b"", 0, 0),
 ]
 ELSEWHERE = {OpCode.CHECK, OpCode.AUTH, OpCode.SASL, OpCode.ONCE, OpCode.CALL, OpCode.ASK}

@@ -167,7 +167,7 @@ class LockCall:
     def observe(self, contender: ContenderCore) -> Attempt:
         """Check a contender of this call after each change, before the program learns of it."""
         self._counts["attempts"] += 1
-        contender.asks_node = self._counts["attempts"] % 3 != 0  # the others list, as old ones do
+        contender.asks_node = self.process.route.rng.chance(0.6)  # others list, as old ones do
         self.attempt = Attempt(self._note, self.process, contender)
         self._locks.on_enter(self.attempt)
         contender.observers.append(partial(self._on_change, self.attempt))
