@@ -97,6 +97,7 @@ class Client:
         self._due, self._left = engine.due, engine.left
         self._updater = Updater(engine)
         self._replicas: dict[Any, ReplicaCore] = {}
+        self._ended_replicas: dict[Any, ReplicaCore] = {}
 
     def __del__(self) -> None:
         if self._was_opened:
@@ -920,6 +921,7 @@ class Client:
             self,
             self._engine,
             self._replicas,
+            self._ended_replicas,
             path,
             cls,
             every_ms=every_ms,

@@ -36,7 +36,7 @@ from weakref import WeakValueDictionary
 
 from quorate.errors import InvalidClass, UsageError
 from quorate.merging.items import Items
-from quorate.merging.store import Store
+from quorate.merging.store import THREAD, Store
 from quorate.protocol import merging_rows as rows
 
 T = TypeVar("T")
@@ -171,7 +171,7 @@ class Leaf(Lattice):
             self._update(other._value, b"")
 
     def _update(self, value: Any, row: bytes) -> None:
-        with self._lock:
+        with THREAD.flag, self._lock:
             grown = self._join(value)
             self._begin(len(row))
             self._value, self._fresh = grown, rows.join(self._key, self._fresh, row)
@@ -184,6 +184,7 @@ class Leaf(Lattice):
             if size_bytes > self._size_bytes:
                 self._resize(store, size_bytes)
             if not self._fresh:
+                store.stir()
                 store.updated.append(self)
         self._appear()
 
@@ -253,7 +254,7 @@ class _Extreme(Leaf, Generic[T]):
         """Keep this value if it is beyond all others."""
         if value is None or value != value:
             raise UsageError(f"{type(self).__name__} cannot order {value!r}")
-        with self._lock:
+        with THREAD.flag, self._lock:
             if not self._fresh or not self._reaches(self._offered, value):
                 row = self._shape.items.encode_ordered(value) if self._store else b""
                 self._update(value, row)
@@ -324,7 +325,7 @@ class Count(Leaf):
                 "count in a smaller unit, and what is taken back in a second count"
             )
         if amount := int(amount):
-            with self._lock:
+            with THREAD.flag, self._lock:
                 self._begin(1)
                 self._fresh = (self._fresh or 0) + amount
 
@@ -337,7 +338,7 @@ class Count(Leaf):
         if _QUICK_AMOUNTS:
             total: int = self._value + (self._fresh or 0)
             return total
-        with self._lock:
+        with THREAD.flag, self._lock:
             return int(self._value + (self._fresh or 0))
 
     def _take(self) -> bytes:
@@ -382,7 +383,7 @@ class Versioned(Leaf, Generic[T]):
         """Replace the siblings that this replica knows by now."""
         store = self._store
         text = self._shape.items.encode(value) if store else b""
-        with self._lock:
+        with THREAD.flag, self._lock:
             seen = {who: (each[0], True, None) for who, each in self._value.items() if not each[1]}
             if store is None:
                 self._writes += 1
@@ -429,7 +430,7 @@ class _Keyed(Lattice, Generic[K, V]):
             text = self._path + b"," + (text or self._shape.items.encode(key))
         made: V = self._inner().make(self._store, text)
         made._place = (self, key)
-        with self._lock:
+        with THREAD.flag, self._lock:
             return self._alive.setdefault(key, made)
 
     def _merge(self, other: Self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from _thread import RLock  # gevent leaves it alone, and a signal handler may enter it again
 from collections.abc import Callable
 from copy import copy
+from threading import local
 from typing import Any, Final
 
 from quorate.errors import QuorateError, Refused
@@ -21,6 +22,25 @@ class Full(Refused):
     """The value has reached its size limit. The keys that it has can still be updated."""
 
 
+class _Thread(local):
+    flag: Any = RLock()  # for a signal handler that interrupts ``__init__``
+
+    def __init__(self) -> None:
+        self.flag = RLock()
+
+
+THREAD: Final = _Thread()
+"""A program's thread holds its own ``flag`` around the lock of any store.
+
+The flag is a lock because ``with`` raises and lowers that in steps which no signal can split.
+"""
+
+
+def may_be_mid_update() -> bool:
+    """False if ``is_mid_update`` is false of every store."""
+    return bool(THREAD.flag._is_owned())  # noqa: SLF001
+
+
 class Store:
     """Admits updates, and notes where they were made.
 
@@ -28,6 +48,7 @@ class Store:
         lock: held to change a lattice, and never for longer than one row takes.
         leaves: the lattices that have a row, by its key.
         updated: those with updates that are in no delta yet.
+        stir: asks the client to look at this replica in its next interval; for any thread.
         refusal: what updates raise; ``guard`` may raise too.
         writer, writes: the id of the replica, and its count of versioned writes.
         is_final: this is the result of a seal.
@@ -39,6 +60,7 @@ class Store:
         self.updated: list[Any] = []
         self.refusal: QuorateError | None = None
         self.guard: Callable[[], None] = lambda: None
+        self.stir: Callable[[], None] = lambda: None
         self.writer, self.writes, self.size_bytes = b"", 0, _BOOKKEEPING_BYTES
         self.is_full = self.is_final = False
 

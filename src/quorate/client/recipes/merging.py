@@ -33,6 +33,7 @@ from quorate.client.values import State as Connection
 from quorate.errors import RemoteProtocolError, UsageError
 from quorate.merging.classes import shapes_of
 from quorate.merging.state import State, copy_of
+from quorate.merging.store import THREAD
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging import SEAL, Delta
 from quorate.protocol.zookeeper import ErrorCode
@@ -65,6 +66,7 @@ class Replica(Generic[T]):
         client: Client,
         engine: Engine,
         shared: dict[Name, ReplicaCore],
+        ended: dict[Name, ReplicaCore],
         path: str,
         cls: type[T],
         *,
@@ -75,6 +77,7 @@ class Replica(Generic[T]):
         shapes_of(cls)
         self.path, self._cls = path, cls
         self._client, self._engine, self._shared = client, engine, shared
+        self._ended = ended  # those of ``shared`` that are over
         self._new_core = partial(replica_host.new_replica, engine, cls, path, every_ms, root, acl)
         self._opened: ReplicaCore | None = None
         self._state: T | None = None
@@ -104,10 +107,11 @@ class Replica(Generic[T]):
         if (core := self._existing_core()) is not None and (core.wants_out or not core.was_granted):
             self._forget_if_ended(self._name, core)
         if (core := self._existing_core()) is None:
-            ended = [each for each in self._shared.copy().items() if each[1].is_over]
-            for name, each in ended[:-ENDED_MAX]:
+            for name, each in list(self._ended.copy().items())[:-ENDED_MAX]:
                 self._forget_if_ended(name, each)
-            core = self._shared.setdefault(self._name, self._new_core())
+            core = self._new_core()
+            core.observers.append(partial(_note_end, self._shared, self._ended, self._name, core))
+            core = self._shared.setdefault(self._name, core)
         if not core.has_waited:
             await self._begin(core, due_ms)
         return core
@@ -118,9 +122,10 @@ class Replica(Generic[T]):
             self._forget(name, core)
 
     def _forget(self, name: Name, core: ReplicaCore) -> None:
-        with core.data.state.store.lock:  # another thread may replace it
-            if self._shared.get(name) is core:
-                del self._shared[name]
+        with THREAD.flag, core.data.state.store.lock:  # another thread may replace it
+            for table in (self._ended, self._shared):
+                if table.get(name) is core:
+                    del table[name]
 
     async def _begin(self, core: ReplicaCore, due_ms: int | None = None) -> None:
         """Start a replica and wait briefly for the stored state, which may be sealed or full."""
@@ -228,7 +233,7 @@ class Replica(Generic[T]):
     def take_unsaved(self) -> T:
         """Remove and return the updates that could not be saved, so ``flush`` stops raising."""
         data = (self._existing_core() or self._new_core()).data
-        with data.state.store.lock:
+        with THREAD.flag, data.state.store.lock:
             unsaved, data.unsaved, data.is_in_doubt = data.unsaved, {}, False
         name = self._engine.random.randbytes(8).hex()  # so it merges as another value
         return copy_of(self._cls, name, unsaved)
@@ -285,6 +290,15 @@ class Replica(Generic[T]):
             return {} if znode is None else rows.parse_whole(znode.data)
         except RemoteProtocolError:
             raise error_of(ErrorCode.NOT_MERGING, "merging", self.path) from None
+
+
+def _note_end(
+    shared: dict[Name, ReplicaCore], ended: dict[Name, ReplicaCore], name: Name, core: ReplicaCore
+) -> None:
+    if core.is_over:
+        with core.data.state.store.lock:
+            if shared.get(name) is core:
+                ended[name] = core
 
 
 def _has_begun(core: ReplicaCore) -> bool:

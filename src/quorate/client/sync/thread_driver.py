@@ -97,8 +97,7 @@ class ThreadDriver(Driver):
 
         A path means that the caller is nested in that update, usually as a signal handler.
         """
-        stores = (replica.data.state.store for replica in self._replicas or ())
-        return next((store.path for store in stores if store.is_mid_update), "")
+        return "" if self._replicas is None else self._replicas.interrupted_update()
 
     @property
     def survives_fork(self) -> bool:

@@ -177,6 +177,7 @@ class ReplicaCore(Participant):
 
     def _notify(self) -> None:
         self._notified_revision = self.data.revision
+        self.data.state.store.stir()
         self.scheduler.report(self)
         troubles = (str(self.refusal or self._remarked[0]), str(self.loss() or ""))
         self.remarks.extend(each for each in troubles if each and each not in self._remarked)
@@ -185,6 +186,7 @@ class ReplicaCore(Participant):
     def run(self) -> Steps[None]:
         """Synchronize until the replica ends, retrying after errors that an operator can fix."""
         while not self.is_over:
+            self.data.state.store.stir()
             try:
                 yield from self._take_part()
             except QuorateError as error:

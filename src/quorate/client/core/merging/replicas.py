@@ -2,11 +2,13 @@
 
 A relay is a second session, which only nodes in read-only mode accept. So the first goes on
 looking for a quorum, and the client's other calls never meet a node that has none.
+
+Invariant: a replica rests, without a timer, only while it is connected and has nothing to do. Each
+update and each of its own steps stirs it, and it then has its next interval within ``every_ms``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -15,8 +17,10 @@ from typing import TYPE_CHECKING, Final
 from quorate.client.core.effects import Effects
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.session import SessionCore, session_of
+from quorate.client.core.timetable import Timetable
 from quorate.client.values import State
 from quorate.errors import RemoteProtocolError
+from quorate.merging.store import may_be_mid_update
 from quorate.protocol.merging import Answer, Delta, encode_deltas
 from quorate.protocol.zookeeper import OpCode
 
@@ -49,15 +53,27 @@ class Replicas:
     def __init__(self) -> None:
         self._timers: dict[ReplicaCore, _Timers] = {}
         self._relays: dict[SessionCore, SessionCore] = {}  # by the session that is cut off
+        self._busy: Timetable[ReplicaCore] = Timetable()  # those that do not rest
+        self._intervals: Timetable[ReplicaCore] = Timetable()  # to know the shortest
+        self._stirred: dict[ReplicaCore, None] = {}  # any thread adds to it
+        self._connected: dict[SessionCore, None] = {}  # the sessions in which some may rest
+        self._ticked_ms = 0
         self._due_ms: int | None = None
 
-    def __iter__(self) -> Iterator[ReplicaCore]:
-        return iter(list(self._timers))  # a copy, for any thread
+    def interrupted_update(self) -> str:
+        """The path of the value whose lock the calling thread holds, or ""; for any thread."""
+        if not may_be_mid_update():
+            return ""
+        stores = (replica.data.state.store for replica in list(self._timers))
+        return next((store.path for store in stores if store.is_mid_update), "")
 
     def add(self, replica: ReplicaCore, front: SessionCore | Router, now_ms: int) -> None:
         """Start a replica in the session or router ``front``, unless it was already started."""
         if replica not in self._timers and not replica.is_over:
             self._timers[replica], self._due_ms = _Timers(now_ms + replica.every_ms, now_ms), now_ms
+            self._busy.put(replica, now_ms + replica.every_ms)
+            self._intervals.put(replica, replica.every_ms)
+            replica.data.state.store.stir = partial(self._stirred.__setitem__, replica, None)
             front.enter(replica, now_ms)
 
     def deadline_ms(self, other_ms: int | None) -> int | None:
@@ -67,20 +83,47 @@ class Replicas:
 
     def tick(self, front: SessionCore | Router, now_ms: int) -> None:
         """Wake the replicas whose interval has elapsed; relay the deltas of disconnected ones."""
-        for replica, timers in list(self._timers.items()):
+        if any(core.state is not State.CONNECTED for core in self._connected):
+            self._connected.clear()
+            self._stirred.update(dict.fromkeys(self._timers))
+        for replica in self._stirred.copy():
+            del self._stirred[replica]
             if replica.is_over:
-                del self._timers[replica]
-            elif now_ms >= timers.due_ms:
-                timers.due_ms = now_ms + replica.every_ms
-                if replica.on_interval():
-                    front.wake(replica, now_ms)
-                if replica.core.state is State.CONNECTED:
-                    timers.connected_ms = now_ms
-                elif now_ms - timers.connected_ms >= RELAY_AFTER_MS and not timers.is_asking:
-                    self._relay(replica, timers, now_ms)
-        self._due_ms = min((timers.due_ms for timers in self._timers.values()), default=None)
+                self._remove(replica)
+            elif replica not in self._busy:
+                self._resume(replica, self._timers[replica])
+        for replica in self._busy.take_due(now_ms):
+            self._run_interval(replica, front, now_ms)
+        self._ticked_ms, self._due_ms = now_ms, None
+        if (shortest_ms := self._intervals.first_ms) is not None:
+            look_ms = now_ms + shortest_ms
+            self._due_ms = min(look_ms, self._busy.first_ms or look_ms)
         for relay in self._relays.values():
             relay.tick(now_ms)
+
+    def _remove(self, replica: ReplicaCore) -> None:
+        replica.data.state.store.stir = lambda: None
+        self._timers.pop(replica, None)
+        self._busy.discard(replica)
+        self._intervals.discard(replica)
+
+    def _resume(self, replica: ReplicaCore, timers: _Timers) -> None:
+        """Go on as if the replica had had all its intervals until the last tick."""
+        timers.connected_ms = self._ticked_ms
+        passed_ms = (self._ticked_ms - timers.due_ms) % replica.every_ms
+        self._busy.put(replica, self._ticked_ms - passed_ms + replica.every_ms)
+
+    def _run_interval(self, replica: ReplicaCore, front: SessionCore | Router, now_ms: int) -> None:
+        timers = self._timers[replica]
+        timers.due_ms = now_ms + replica.every_ms
+        if has_work := replica.on_interval():
+            front.wake(replica, now_ms)
+        if is_connected := replica.core.state is State.CONNECTED:
+            timers.connected_ms, self._connected[session_of(replica)] = now_ms, None
+        elif now_ms - timers.connected_ms >= RELAY_AFTER_MS and not timers.is_asking:
+            self._relay(replica, timers, now_ms)
+        if has_work or not is_connected:
+            self._busy.put(replica, timers.due_ms)
 
     def take(self) -> list[tuple[SessionCore, Effects]]:
         """Return the I/O effects of the relay sessions, and end those no longer needed."""
