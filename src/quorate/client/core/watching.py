@@ -104,6 +104,27 @@ class WatchInbox(Inbox[Event]):
         self.items.append(Event(kind, path, max(zxid, 0)))
 
 
+class ChildrenInbox(WatchInbox):
+    """Events of a znode's children, for a reader that keeps a copy of them.
+
+    Attributes:
+        changed: the names that have had an event, until the reader removes them; "" means all.
+    """
+
+    __slots__ = ("changed",)
+
+    def __init__(self, wire_path: bytes, prefix_size: int) -> None:
+        super().__init__(wire_path, prefix_size, recursive=True)
+        self.changed: dict[str, None] = {"": None}
+
+    def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
+        """Note the name and append the event, unless it is of a deeper descendant."""
+        name = wire_path[len(self.wire_path) :].removeprefix(b"/")
+        if b"/" not in name:
+            self.changed[name.decode() if len(self.changed) < EVENTS_MAX else ""] = None
+            super().deliver(kind, wire_path, zxid)
+
+
 class Watching:
     """The persistent watches that callers have set in one session.
 

@@ -6,16 +6,20 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
 
+from quorate.client.address import encode_path, join
+from quorate.client.core import requests
 from quorate.client.core.parties import MemberCore
+from quorate.client.core.watching import ChildrenInbox
 from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
-from quorate.client.errors import as_unknown
+from quorate.client.errors import NoNode, as_unknown
 from quorate.client.recipes.blocks import is_leaving
 from quorate.client.recipes.follow import Changes, read_queue
 from quorate.client.statements import Statement, entering, watched_exit
-from quorate.client.values import AclEntry
+from quorate.client.values import AclEntry, Znode
+from quorate.client.watch import Watch
 from quorate.errors import DidNotHappen, UsageError
-from quorate.protocol.recipe_layout import MEMBER
+from quorate.protocol.recipe_layout import MEMBER, queue
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -28,7 +32,7 @@ class Members:
         self, client: Client, engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
     ) -> None:
         self.path = path
-        self._client = client
+        self._client, self._root = client, root
         self._engine = engine
         self._member = partial(MemberCore, path, MEMBER, root=root, acl=acl)
 
@@ -45,7 +49,60 @@ class Members:
 
     def changes(self) -> Changes[list[bytes]]:
         """Iterate over the list that ``get`` returns: now, and after every change."""
-        return Changes(self._engine, self._client.watch(self.path), self.get, key=tuple)
+        follower = _Follower(self._client, self._engine, self.path, self._root)
+        watch = Watch(self._engine, follower.inbox, self.path)
+        return Changes(self._engine, watch, follower.read, key=tuple)
+
+
+class _Follower:
+    """Keeps the notes of a group's members, and reads only the znodes that have had an event."""
+
+    def __init__(self, client: Client, engine: Engine, path: str, root: str) -> None:
+        self.inbox = ChildrenInbox(encode_path(path, root), len(root.encode()))
+        self._client, self._engine, self._path, self._root = client, engine, path, root
+        self._children: dict[str, tuple[int, int, bytes] | None] = {}  # fence, number and note
+        self._unread: dict[str, None] = {}  # kept if a read fails or is cancelled
+
+    async def read(self, *, timeout_ms: float | None) -> list[bytes]:
+        due_ms = self._engine.due(timeout_ms)
+        for name in self.inbox.changed.copy():  # the client's thread may add more
+            self._unread[name] = None
+            del self.inbox.changed[name]
+        if "" in self._unread:
+            self._children = {}
+            await self._list(due_ms)
+        else:
+            await self._read_unread(due_ms)
+            stat = await self._client.exists(self._path, timeout_ms=self._engine.left(due_ms))
+            # A child that this client may not read comes and goes without an event.
+            if stat is None or stat.num_children != len(self._children):
+                await self._list(due_ms)
+        return [note for _, _, note in sorted(filter(None, self._children.values()))]
+
+    async def _list(self, due_ms: int | None) -> None:
+        try:
+            names = await self._client.children(self._path, timeout_ms=self._engine.left(due_ms))
+        except NoNode:
+            names = []
+        self._children = {name: self._children[name] for name in names if name in self._children}
+        self._unread = {name: None for name in names if name not in self._children}
+        await self._read_unread(due_ms)
+
+    async def _read_unread(self, due_ms: int | None) -> None:
+        paths = [join(self._path, name) for name in self._unread]
+        asked = [requests.get(encode_path(each, self._root), each) for each in paths]
+        for request in asked:
+            request.due_ms = due_ms
+        for name, answer in zip(self._unread, await self._engine.call_all(asked), strict=True):
+            if isinstance(answer, Znode):
+                places = queue([name], MEMBER) if answer.stat.is_ephemeral else []
+                member = (answer.stat.fence, places[0].number, answer.data) if places else None
+                self._children[name] = member
+            elif isinstance(answer, NoNode):
+                self._children.pop(name, None)
+            else:
+                raise answer
+        self._unread = {}
 
 
 class Membership:
