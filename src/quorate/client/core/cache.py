@@ -422,7 +422,9 @@ class CacheCore(Participant):
     def _revalidate(self, copy: Copy) -> Steps[None]:
         """Sleep for half the copy's life, then extend it if unchanged. No watch reports ACLs."""
         now_ms, timeout_ms = self.core.now_ms, self.core.session.timeout_ms
-        if now_ms < (due_ms := copy.until_ms - timeout_ms // 2):
+        due_ms = copy.until_ms - timeout_ms // 2
+        due_ms -= due_ms % max(timeout_ms // 16, 1)  # so that many caches share a round trip
+        if now_ms < due_ms:
             yield due_ms
             return
         (stat,) = yield [requests.exists(*self._at())]

@@ -17,12 +17,14 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from quorate.client.core import requests
 from quorate.client.core.agenda import Agenda, Missed
 from quorate.client.core.cluster_date import ClusterDate
 from quorate.client.core.contender import ContenderCore
+from quorate.client.core.lookout import DRIFT_MS, POLL_MS
 from quorate.client.core.participant import (
     REFUSED_RETRY_MS,
     RETRY_MS,
@@ -46,9 +48,6 @@ from quorate.protocol.job_record import (
     JobRecord,
     Occurrence,
 )
-
-POLL_MS: Final = 5_000
-"""How often an idle leader reads the record and the clocks, which may have jumped."""
 
 GRACE_MAX_MS: Final = 600_000
 """Longest wait for a run whose process has lost its session, and may be alive."""
@@ -187,6 +186,7 @@ class JobCore(Participant):
             except QuorateError as error:
                 yield from self._on_refusal(error)
         self._resign()
+        self._unwatch(keep=())
         while self.term and self.term.stage is not Stage.OUT and self.term.error is None:
             yield None
         self._set_stage(Stage.OUT)
@@ -271,9 +271,36 @@ class JobCore(Participant):
             yield from self._write(agenda.record, znode, term, agenda.remarks)
         ):
             self.refusal = None
-            due_ms = term.awaited_ms = agenda.record.next_due_ms
-            look_ms = self.core.now_ms + POLL_MS
-            yield look_ms if due_ms is None else min(look_ms, due_ms - self._date_offset_ms)
+            term.awaited_ms = agenda.record.next_due_ms
+            yield from self._wait(term)
+
+    def _wait(self, term: Term) -> Steps[None]:
+        """Sleep until an occurrence, a turn at the clocks, or a change of the date or record."""
+        scheduler, lookout, read_ms = self.scheduler, self.scheduler.lookout, None
+        wake = partial(scheduler.wake, self)
+        with lookout.waiting(wake, self.core.now_ms):
+            while term.stage is Stage.HOLDING and self.scheduler is scheduler:
+                now_ms, turn_ms = self.core.now_ms, lookout.turn_ms(wake)
+                if turn_ms is not None and now_ms >= turn_ms:
+                    lookout.take_turn(now_ms)
+                    return
+                if abs(lookout.offset_ms - self._date_offset_ms) > SKEW_MAX_MS:
+                    return  # the record may lie far in the future now
+                if (due_ms := term.awaited_ms) is not None:
+                    due_ms -= lookout.offset_ms
+                    if now_ms >= due_ms:
+                        return
+                    if now_ms < due_ms - DRIFT_MS:
+                        due_ms -= DRIFT_MS
+                if job_record.NAME not in self._watches:
+                    # Not at once: a short wait needs no watch, and a recursive delete needs time.
+                    read_ms = read_ms or now_ms + POLL_MS
+                if read_ms is None or now_ms < read_ms:
+                    yield min(filter(None, (due_ms, turn_ms, read_ms)), default=None)
+                elif (yield from self._watch_record()) == term.record:
+                    read_ms = None
+                else:
+                    return
 
     def _touch(self, term: Term) -> requests.Request[Any]:
         """Build a no-op write, whose mtime is the service's date; later reads are not stale."""
@@ -286,6 +313,7 @@ class JobCore(Participant):
         if warning := self._date.judge(wall_ms, now_ms):
             self._remark(warning)
         self._date_offset_ms = self._date.date_ms(wall_ms, now_ms) - now_ms
+        self.scheduler.lookout.note(self._date_offset_ms)
 
     def _may_still_run(self, term: Term, record: JobRecord, date_ms: int) -> bool:
         """Whether to wait for the previous leader's run, which may be cut off rather than dead."""
@@ -338,6 +366,14 @@ class JobCore(Participant):
         (znode,) = yield from self._read([requests.get(*self._at(job_record.NAME))])
         self._has_seen_record |= znode is not None
         return znode
+
+    def _watch_record(self) -> Steps[JobRecord | None]:
+        read = requests.get(*self._at(job_record.NAME))
+        self._watch(job_record.NAME, read)
+        (znode,) = yield from self._read([read])
+        if znode is None:  # then the read has left no watch
+            self._forget(job_record.NAME)
+        return job_record.decode(znode.data) if znode else None
 
     def _write(
         self, record: JobRecord, old: Znode | None, guard: Term | None, remarks: Sequence[str] = ()

@@ -21,6 +21,7 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast
 
 from quorate.client.address import encode_path
 from quorate.client.core import requests
+from quorate.client.core.lookout import Lookout
 from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.requests import Request
@@ -63,6 +64,7 @@ class Stage(Enum):
 class Scheduler(Protocol):
     """What a participant may ask for besides requests. ``Participants`` documents the members."""
 
+    lookout: Lookout
     one_shots: OneShotWatches
     made_paths: MadePaths
     contended_path: bytes

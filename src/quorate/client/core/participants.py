@@ -17,6 +17,7 @@ from typing import Any
 
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease_keeper import LeaseKeeper
+from quorate.client.core.lookout import Lookout
 from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.one_shot_watches import OneShotWatches, parents_of_deleted
 from quorate.client.core.participant import RETRY_MS, Participant, Steps
@@ -70,6 +71,7 @@ class Participants:
     ) -> None:
         self._core, self._traffic, self._submit = core, traffic, submit
         self.one_shots, self.lease_keeper = one_shots, lease_keeper
+        self.lookout = Lookout()
         self.made_paths = MadePaths(core, lambda made: self.add(Sweeper(made)))
         self.changed: dict[Participant, None] = {}
         self.ready: dict[Participant, None] = {}
