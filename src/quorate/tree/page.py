@@ -34,12 +34,14 @@ class Page:
     """
 
     __slots__ = (
-        "_acls",
+        "_acl",
         "_buffer",
         "_gone",
         "_names",
         "_offsets",
+        "_other_acls",
         "_peak_bytes",
+        "_with_acl",
         "count",
         "number",
         "prefix",
@@ -57,7 +59,8 @@ class Page:
         self._offsets = pack(f">{len(names) + 1}i", 0, *accumulate(map(len, contents)))
         self._buffer = bytearray().join(contents)
         self._peak_bytes = len(self._buffer)
-        self._acls: list[bytes] | None = None  # while all are open
+        self._acl, self._with_acl = b"", 0  # siblings mostly have one ACL; a bit for each that does
+        self._other_acls: list[bytes] | None = None
 
     def all_names(self) -> list[bytes]:
         """By slot, including those that are gone."""
@@ -78,21 +81,32 @@ class Page:
         return [slot for slot in range(len(self._offsets) // 4 - 1) if not gone >> slot & 1]
 
     def get(self, slot: int) -> bytes:
-        offsets = self._offsets
+        offsets, buffer = self._offsets, self._buffer  # together, their cache misses overlap
         begin, end = int32_at(offsets, 4 * slot), int32_at(offsets, 4 * slot + 4)
-        return b"" + self._buffer[begin:end]  # a third of the time that ``bytes()`` takes
+        return b"" + buffer[begin:end]  # a third of the time that ``bytes()`` takes
 
     def acl(self, slot: int) -> bytes:
         """Encoded as in a record."""
-        acls = self._acls
-        return b"" if acls is None else acls[slot]
+        if self._with_acl >> slot & 1:
+            return self._acl
+        return b"" if self._other_acls is None else self._other_acls[slot]
 
     def give_acl(self, slot: int, acl: bytes) -> None:
-        if self._acls is None:
-            if not acl:
-                return
-            self._acls = [b""] * SLOTS_MAX
-        self._acls[slot] = acl
+        """To a slot that has just got a content."""
+        if not self._with_acl or acl == self._acl:
+            self._acl = acl
+            self._with_acl |= 1 << slot
+        else:
+            self._other_acls = self._other_acls or [b""] * SLOTS_MAX
+            self._other_acls[slot] = acl
+
+    def drop_acl(self, slot: int) -> None:
+        """Of a slot that has just become empty."""
+        self._with_acl &= ~(1 << slot)
+        if not self._with_acl:
+            self._acl = b""
+        if self._other_acls is not None:
+            self._other_acls[slot] = b""
 
     def records(self, trailer_bytes: int) -> list[bytes]:
         """All contents with their ACLs in place of their last bytes; an empty one stays empty."""
@@ -103,14 +117,16 @@ class Page:
             end = int32_at(offsets, at)
             records.append(whole[begin : end - trailer_bytes] if end > begin else b"")
             begin = end
-        acls = self._acls
-        return records if acls is None else [each + acls[at] for at, each in enumerate(records)]
+        if self._with_acl or self._other_acls is not None:
+            return [record + self.acl(slot) for slot, record in enumerate(records)]
+        return records
 
     def put(self, slot: int, content: bytes) -> None:
         """Replace a content; if its size changes, the later ones move."""
         offsets = self._offsets
         begin, end = int32_at(offsets, 4 * slot), int32_at(offsets, 4 * slot + 4)
-        self._buffer[begin:end] = content
+        # The assignment would make this copy too, but mypyc has a shortcut for that of a slice.
+        self._buffer[begin:end] = bytearray(content[:])
         growth = len(content) - (end - begin)
         if not growth:
             return

@@ -56,19 +56,22 @@ class KeptSlots:
 
     def keep(self, page: Page, slot: int, content: bytes) -> None:
         """Call before a slot changes."""
-        if page not in self._by_page:
-            self._by_page[page] = bytearray(SLOTS_MAX)
-        if (kept := self._by_page[page]) is not None and not kept[slot]:
+        kept = self._by_page.get(page)
+        if kept is None:
+            if page in self._by_page:
+                return
+            kept = self._by_page[page] = bytearray(SLOTS_MAX)
+        if not kept[slot]:
             kept[slot] = 1
             record = _record_of(page, slot, content)
-            kept.extend(_PACK_KEPT(slot, len(record)) + record)
+            kept += _PACK_KEPT(slot, len(record)) + record
 
     def ignore(self, page: Page) -> None:
         """Keep nothing of this page from now on."""
         self._by_page[page] = None
 
-    def take(self, page: Page) -> list[tuple[int, bytes]]:
-        """The slots of a page as they were, with their records; empty for a znode outside it."""
+    def take(self, page: Page) -> tuple[list[int], list[bytes]]:
+        """The slots of a page as they were, and the records by slot; empty for a znode outside."""
         kept = self._by_page.get(page)
         self.ignore(page)
         records, slots = page.records(HASH_BYTES), page.slots()
@@ -80,7 +83,7 @@ class KeptSlots:
                 records[slot] = whole[begin:end]
             if len(slots) < len(records):
                 slots = [slot for slot in range(len(records)) if whole[slot] or slot in slots]
-        return [(slot, records[slot]) for slot in slots]
+        return slots, records
 
 
 class Pages:
@@ -138,6 +141,8 @@ class Pages:
 
     def record_at(self, place: int, content: bytes) -> bytes:
         """The whole record of what ``find`` returned."""
+        if not acl_size_of(content):
+            return content[:-HASH_BYTES]
         return _record_of(self._page_at(place), place % SLOTS_MAX, content)
 
     def acl_at(self, place: int) -> bytes:
@@ -166,7 +171,7 @@ class Pages:
             self.kept.keep(page, slot, old)
         page.put(slot, new)
         if not len(new):
-            page.give_acl(slot, b"")
+            page.drop_acl(slot)
         self._count(old, new)
 
     def take_in(self, path: bytes, record: bytes) -> None:
@@ -256,7 +261,8 @@ class Pages:
         merged = Page(first.prefix, first.rank, names, contents)
         acls = [page.acl(slot) for page in (first, second) for slot in page.slots()]
         for slot, acl in enumerate(acls):
-            merged.give_acl(slot, acl)
+            if acl:
+                merged.give_acl(slot, acl)
         paths = [first.prefix + name for name in names]
         for path in paths:
             self._index.remove(path)

@@ -12,17 +12,17 @@ Invariant: the checksums in a bucket rise, and there are at most ``BUCKET_ENTRIE
 
 from __future__ import annotations
 
-import zlib
 from struct import Struct
 from typing import Final
 
+from quorate.fast_zlib import crc32
 from quorate.protocol.integers import int32_at
 
 BUCKET_ENTRIES_MAX: Final = 512
 
 _ENTRY_BYTES: Final = 8
 _PACK_ENTRY: Final = Struct(">II").pack
-_CRC32: Final = zlib.crc32
+_CRC32: Final = crc32
 
 
 class PathIndex:
@@ -55,7 +55,7 @@ class PathIndex:
         if is_found or len(bucket) >= BUCKET_ENTRIES_MAX * _ENTRY_BYTES:
             self._others[path] = number
             return
-        self._buckets[which] = b"".join((bucket[:at], _PACK_ENTRY(checksum, number), bucket[at:]))
+        self._buckets[which] = b"%b%b%b" % (bucket[:at], _PACK_ENTRY(checksum, number), bucket[at:])
         self._count += 1
         if self._count > self._load * len(self._buckets):
             self._split()

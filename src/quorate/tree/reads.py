@@ -39,7 +39,6 @@ from quorate.tree.watch_events import Watches
 from quorate.tree.work import NAME_WORK, REQUEST_WORK
 from quorate.tree.writes import require
 from quorate.tree.znode import (
-    PACKED_STAT_END,
     RECORD,
     Stored,
     Znode,
@@ -143,14 +142,12 @@ def _refuse_get_data(frame: bytes) -> Refused:
 def _encode_packed_data(xid: int, zxid: int, record: bytes, data_at: int) -> bytes:
     """A whole getData reply, sliced from a packed record (see ``znode.py``)."""
     size = data_size_of(record)
-    return b"".join(
-        (
+    return (
+        b"%b%b%b"
+        % (  # compiled, this takes half the time of a join
             _DATA_HEAD(_STAT_REPLY_SIZE + 4 + size, xid, zxid, 0, size),
             record[data_at : data_at + size],
-            record[12:28],
-            record[36:64],
-            PACKED_STAT_END(0, size, 0),
-            record[28:36],
+            encode_stat(record),
         )
     )
 

@@ -46,7 +46,7 @@ from quorate.tree.sessions import Session
 from quorate.tree.znode import Stored, Znode, czxid_of, encode_record
 
 CHUNK_SIZE: Final = 64 * 1024
-"""Target size of a block; a single znode may make one larger."""
+"""Target size of a block; a single znode or page may make one larger."""
 
 RELEASE_RECORDS: Final = 4_000
 """Kept records that one slice frees. A busy tree keeps hundreds of thousands."""
@@ -142,17 +142,19 @@ class _Znodes:
         while self._parents:
             children = self._children_of(self._parents.popleft())
             for page in children.pages:
-                yield from self._records_of(page)
+                yield self._records_of(page)
             for path in children.paths:
                 yield self._visit(path)
         self._is_done = True
 
-    def _records_of(self, page: Page) -> list[bytes]:
-        names = page.all_names()
-        return [
-            record or self._visit(page.prefix + names[slot])
-            for slot, record in self.slots.take(page)
-        ]
+    def _records_of(self, page: Page) -> bytes:
+        slots, records = self.slots.take(page)
+        outside = [slot for slot in slots if not len(records[slot])]
+        if outside:
+            names = page.all_names()
+            for slot in outside:
+                records[slot] = self._visit(page.prefix + names[slot])
+        return b"".join(records)
 
     def _visit(self, path: bytes) -> bytes:
         """The record of a znode that was not inside a page; its children are walked later."""

@@ -179,24 +179,26 @@ class Table:
             if not children.pages:
                 parent.children = children.recent or None
 
-    def rewritable(self, path: bytes, data_bytes: int, zxid: int) -> tuple[int, bytes]:
+    def rewritable(
+        self, path: bytes, loose: bytes | None, data_bytes: int, zxid: int
+    ) -> tuple[int, bytes]:
         """The place and record of a znode that should stay packed in a write; else no record.
 
-        One from a page is a content (``pages.py``), so only its fixed fields and path may be used.
+        ``loose`` is what the caller has found in that dict.
+        A record from a page is a content (``pages.py``), which lacks the ACL.
         """
         if (
             len(self._unpacked) < self._unpacked_max
             or _FIXED_BYTES + len(path) + data_bytes > PAGED_BYTES_MAX
         ):
             return -1, b""
-        znode = self.loose.get(path)
-        if znode is None:
+        if loose is None:
             place, record = self.pages.find(path)
-        elif isinstance(znode, bytes) and _fits_a_page(znode):
-            place, record = -1, znode
+        elif _fits_a_page(loose):
+            place, record = -1, loose
         else:
             return -1, b""
-        if record and zxid - mzxid_of(record) < self._hot_zxids:
+        if len(record) and zxid - mzxid_of(record) < self._hot_zxids:
             return -1, b""
         return place, record
 

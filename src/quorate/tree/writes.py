@@ -89,7 +89,7 @@ def set_data(
         group.admit_change(txn.session, path)
     znode = state.znodes.loose.get(path)
     if not isinstance(znode, Znode):
-        if data is not None and (record := _set_packed(state, txn, path, data, version)):
+        if data is not None and len(record := _set_packed(state, txn, path, znode, data, version)):
             return record
         znode = state.find(path)
         if znode is None:
@@ -127,10 +127,12 @@ def set_data(
     return znode
 
 
-def _set_packed(state: State, txn: Transaction, path: bytes, data: bytes, version: int) -> bytes:
+def _set_packed(
+    state: State, txn: Transaction, path: bytes, loose: bytes | None, data: bytes, version: int
+) -> bytes:
     """``set_data`` for a znode that stays packed: its new record. If empty, nothing happened."""
-    place, old = state.znodes.rewritable(path, len(data), txn.zxid)
-    if not old or (state.quotas is not None and path.startswith(BELOW_QUOTA)):
+    place, old = state.znodes.rewritable(path, loose, len(data), txn.zxid)
+    if not len(old) or (state.quotas is not None and path.startswith(BELOW_QUOTA)):
         return b""
     wire, acl = b"", OPEN_ACL
     if acl_size_of(old):

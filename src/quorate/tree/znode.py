@@ -54,9 +54,9 @@ _NEW_HASH: Final = blake2b(digest_size=8).copy  # a copy is cheaper than the con
 _FROM_BYTES: Final = int.from_bytes
 _RECORD_SIZE: Final = RECORD.size
 _CZXID_AT: Final = Struct(">12xq").unpack_from
-_REWRITTEN: Final = Struct(">ii12sq16sqi").pack
-PACKED_STAT_END: Final = Struct(">qii").pack
-"""Owner, data length and child count: the Stat fields that cannot be sliced from a record."""
+_REWRITTEN: Final = Struct(">20sq16sqi").pack  # takes only the start of a longer first argument
+_SIZES: Final = Struct(">ii").pack
+_PACKED_STAT: Final = Struct(">16s28s8xi4x8s").pack
 
 
 class Znode:
@@ -150,7 +150,10 @@ def pack_new(path: bytes, data: bytes, acl: Acl, zxid: int, time_ms: int) -> byt
 def with_data(record: bytes, data: bytes, acl: bytes, zxid: int, time_ms: int) -> bytes:
     """A packed record after a ``setData``; ``acl`` is the one that it had."""
     path_size, version = int32_at(record, 0), next_version(int32_at(record, 52))
-    head = _REWRITTEN(path_size, len(data), record[8:20], zxid, record[28:44], time_ms, version)
+    start = record
+    if len(data) != int32_at(record, 4):
+        start = _SIZES(path_size, len(data)) + record[8:20]
+    head = _REWRITTEN(start, zxid, record[28:44], time_ms, version)
     return b"%b%b%b%b" % (head, record[56 : _RECORD_SIZE + path_size], data, acl)
 
 
@@ -175,7 +178,10 @@ def acl_in(record: bytes) -> bytes:
 
 
 def acl_of(znode: Stored, acls: InternedAcls) -> Acl:
-    return znode.acl if isinstance(znode, Znode) else acls.decode(acl_in(znode))
+    if isinstance(znode, Znode):
+        return znode.acl
+    size = int32_at(znode, 8)
+    return acls.decode(znode[-size:]) if size else OPEN_ACL
 
 
 def unpack(record: bytes, acl: Acl) -> Znode:
@@ -228,8 +234,8 @@ def data_of(znode: Stored) -> bytes | None:
 def _encode_packed_stat(record: bytes) -> bytes:
     """The Stat of a packed znode: nearly all of it is in the record as it goes over the wire."""
     size = int32_at(record, 4)
-    # czxid, mzxid; ctime, mtime, version, cversion, aversion; the rest; pzxid
-    return b"".join((record[12:28], record[36:64], PACKED_STAT_END(0, size, 0), record[28:36]))
+    # czxid, mzxid; ctime, mtime, version, cversion, aversion; the length; pzxid
+    return _PACKED_STAT(record[12:28], record[36:64], size, record[28:36])
 
 
 def next_version(version: int) -> int:

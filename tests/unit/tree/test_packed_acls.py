@@ -9,14 +9,23 @@ import pytest
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.service.growth import growth_of
-from quorate.tree import acl, reply_cache, writes
+from quorate.tree import acl, reads, reply_cache, writes
 from quorate.tree.table import Packing
 from quorate.tree.tree import Tree
+from support.mutants import catches
 
 ANN, BOB = ("digest", "ann:" + "a" * 28), ("digest", "bob:" + "b" * 28)
 MINE = wire.encode_acl((31, "auth", ""))
 PAGED = Packing(paged_from=0, unpacked_max=0, hot_zxids=0)
 LOOSE = PAGED._replace(paged_from=10**9)
+
+
+def writes_without_the_acl(patches):
+    patches.put(writes, "require", lambda *_: None)
+
+
+def reads_without_the_acl(patches):
+    patches.put(reads, "acl_of", lambda *_: acl.OPEN_ACL)
 
 
 def fill(client, count, acl_of=lambda _: MINE):
@@ -25,6 +34,7 @@ def fill(client, count, acl_of=lambda _: MINE):
 
 @pytest.mark.parametrize("is_restored", [False, True])
 @pytest.mark.parametrize("packing", [LOOSE, PAGED])
+@catches(writes_without_the_acl, reads_without_the_acl)
 def test_a_packed_znode_obeys_its_acl(client_class, watches, monkeypatch, packing, is_restored):
     """Each request that needs no object refuses a stranger, and events carry the ACL."""
     monkeypatch.setattr(reply_cache, "ENTRIES_MAX", 0)  # or a read would unpack it
@@ -73,6 +83,7 @@ def test_pages_count_and_save_an_acl_as_objects_do(client_class, monkeypatch):
     assert outcome() == paged
 
 
+@pytest.mark.long
 def test_a_shared_acl_takes_little_memory_and_unused_ones_none(client_class, monkeypatch):
     """Only a bounded cache is left of the ACLs of deleted znodes."""
     monkeypatch.setattr(acl, "INTERNED_MAX", 8)
