@@ -69,14 +69,14 @@ class Bypass:
 
     def may_have_lost_a_hold(self, core: SessionCore, now_ms: int) -> bool:
         """Whether a reset has ended another session's lease. The router's deadline covers time."""
-        for other in self._holding - {core}:  # noqa: SIM110 - no generator for a handler to raise in
-            if other.lease.left_ms(now_ms) <= 0:
+        for other in self._sessions.cores:
+            if other is not core and other in self._holding and other.lease.left_ms(now_ms) <= 0:
                 return True
         return False
 
     def end(self, replay: Callable[[], None]) -> None:
         """Update the router once the sessions have caught up; ``replay`` submits what is open."""
-        used = list(self._used)
+        used = [core for core in self.cores.values() if core in self._used]
         for core in used:
             self._dispatch.note_ephemerals(core)
         replay()  # first, or a sync would precede a read that has been sent
