@@ -436,7 +436,8 @@ class Host:
         step = Persist(0, entries=[Entry(store.statistics().next_index, 0, EntryKind.NOOP, b"")])
         if step.entries[0].index > 1 and store.has_capacity([step]):
             disk.fail_after(1 << 30)  # lifts an earlier limit
-            store.persist([step])
+            # Not ``persist``, which goes on to drop older segments: a torn write never gets there.
+            store._wal.append(store._records_of([step]))  # noqa: SLF001
             disk.rot_newest_write(self.rng.draw)
             self._queue = []
 
