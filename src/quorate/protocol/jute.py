@@ -62,7 +62,11 @@ class Reader:
 
     def int32(self) -> int:
         """A signed 32-bit number."""
-        return int32_at(self.data, self._advance(4))
+        begin = self.at
+        if self.end - begin < 4:
+            self._advance(4)  # raises; otherwise the most frequent read saves that call
+        self.at = begin + 4
+        return int32_at(self.data, begin)
 
     def int64(self) -> int:
         """A signed 64-bit number."""
