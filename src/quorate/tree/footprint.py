@@ -57,13 +57,15 @@ def data_factor(znode: Stored) -> int:
 
 def footprint_bytes(path: bytes, znode: Stored) -> int:
     """The whole znode."""
+    if isinstance(znode, bytes):  # the record has the path and the ACL once
+        return _BESIDE_RECORD_BYTES + len(path) + len(znode) + (ACL_FACTOR - 1) * acl_size_of(znode)
     grown_bytes = znode.grown_bytes if isinstance(znode, ObjectZnode) else 0
     return counted_bytes(path, znode) + OBJECT_FACTOR * grown_bytes
 
 
 def counted_bytes(path: bytes, znode: Stored) -> int:
     """The footprint without what only this node has measured. Inlined, for walks of subtrees."""
-    if isinstance(znode, bytes):  # the record has the path and the ACL once
+    if isinstance(znode, bytes):
         return _BESIDE_RECORD_BYTES + len(path) + len(znode) + (ACL_FACTOR - 1) * acl_size_of(znode)
     size = len(znode.data or b"") * (OBJECT_FACTOR if isinstance(znode, ObjectZnode) else 1)
     if znode.acl is not OPEN_ACL:

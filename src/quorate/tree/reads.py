@@ -98,9 +98,11 @@ def read(
                 raise _refuse_get_data(frame)
             if path_end < 16 or path_end >= size:
                 raise _refuse_get_data(frame)
-            acl = znode.acl if isinstance(znode, Znode) else acl_of(znode, state.acls)
-            if acl is not OPEN_ACL:
-                require(acl, READ, session)
+            if isinstance(znode, Znode):
+                if znode.acl is not OPEN_ACL:
+                    require(znode.acl, READ, session)
+            elif znode[10] or znode[11]:  # ``acl_size_of``, inlined for the hottest read
+                require(acl_of(znode, state.acls), READ, session)
             if frame[path_end] and watcher is not None:
                 watches.add(watches.data, path, watcher)
             body = state.replies.body(path, znode)
@@ -142,14 +144,9 @@ def _refuse_get_data(frame: bytes) -> Refused:
 def _encode_packed_data(xid: int, zxid: int, record: bytes, data_at: int) -> bytes:
     """A whole getData reply, sliced from a packed record (see ``znode.py``)."""
     size = data_size_of(record)
-    return (
-        b"%b%b%b"
-        % (  # compiled, this takes half the time of a join
-            _DATA_HEAD(_STAT_REPLY_SIZE + 4 + size, xid, zxid, 0, size),
-            record[data_at : data_at + size],
-            encode_stat(record),
-        )
-    )
+    head = _DATA_HEAD(_STAT_REPLY_SIZE + 4 + size, xid, zxid, 0, size)
+    # Compiled, this takes half the time of a join.
+    return b"%b%b%b" % (head, record[data_at : data_at + size], encode_stat(record))
 
 
 def _encode_data(xid: int, zxid: int, znode: Znode) -> bytes:

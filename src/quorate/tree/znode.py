@@ -168,19 +168,19 @@ def is_plain(znode: Znode) -> bool:
 
 
 def acl_size_of(record: bytes) -> int:
-    return int32_at(record, 8)
+    return record[10] << 8 | record[11]  # two bytes hold ``PACKED_ACL_BYTES_MAX``
 
 
 def acl_in(record: bytes) -> bytes:
     """The encoded ACL of a packed znode; empty if it is open."""
-    size = int32_at(record, 8)
+    size = acl_size_of(record)
     return record[-size:] if size else b""
 
 
 def acl_of(znode: Stored, acls: InternedAcls) -> Acl:
     if isinstance(znode, Znode):
         return znode.acl
-    size = int32_at(znode, 8)
+    size = acl_size_of(znode)
     return acls.decode(znode[-size:]) if size else OPEN_ACL
 
 

@@ -30,7 +30,7 @@ OFTEN = Packing(paged_from=0, page_slots=4, unpacked_max=3, hot_zxids=3)
 TWINS = [b"/a/plumless", b"/a/buckeroo"]
 """They have the same CRC-32."""
 ACLS = [wire.encode_acl((bits, "world", "anyone")) for bits in (31, 31, 31, 23, 29, 30)]
-ACLS += [wire.encode_acl((31, "world", "anyone"), (1, "sasl", "x" * size)) for size in (1, 2, 600)]
+ACLS += [wire.encode_acl((31, "world", "anyone"), (1, "sasl", "x" * n)) for n in (1, 300, 600)]
 
 
 def new_tree(packing):
