@@ -1,6 +1,6 @@
 """Encoded lists of children, kept for the watchers that all list a parent after a change.
 
-Writes never touch it: each use compares an entry with the parent's counters. It is not state.
+Each use compares an entry with the parent's counters. It is not state.
 """
 
 from __future__ import annotations
@@ -35,15 +35,22 @@ class ListingCache:
 
     def put(self, key: Key, parent: Znode, listing: bytes) -> None:
         """Keep a listing; a full cache starts afresh."""
-        fixed_bytes = _ENTRY_BYTES + len(key[0])
-        if key in self._entries:
-            self.size_bytes -= fixed_bytes + len(self._entries.pop(key)[2])
-        size_bytes = fixed_bytes + len(listing)
+        self._drop(key)
+        size_bytes = _ENTRY_BYTES + len(key[0]) + len(listing)
         if size_bytes <= BYTES_MAX:
             if self.size_bytes + size_bytes > BYTES_MAX:
                 self._clear()
             self._entries[key] = (parent.pzxid, parent.cversion, listing)
             self.size_bytes += size_bytes
+
+    def forget(self, path: bytes) -> None:
+        """Call when the order of children changes without the parent's counters."""
+        self._drop((path, 0, False))
+        self._drop((path, 0, True))
+
+    def _drop(self, key: Key) -> None:
+        if key in self._entries:
+            self.size_bytes -= _ENTRY_BYTES + len(key[0]) + len(self._entries.pop(key)[2])
 
     def tick(self, now_ms: int) -> None:
         """Give the memory back after a while; call it while there are entries."""

@@ -203,6 +203,7 @@ class _UndoDelete(NamedTuple):
 
     def undo(self, state: State) -> None:
         state.add_znode(self.path, self.znode, self.parent.restore(state))
+        state.replies.listings.forget(self.parent.path)  # the child is now the last
 
 
 class _UndoSetData:
