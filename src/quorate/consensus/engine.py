@@ -218,6 +218,12 @@ class DeferCommits(NamedTuple):
     nodes: tuple[int, ...]
 
 
+class WasBusy(NamedTuple):
+    """The node has worked for this long without reading messages. A tick follows. Only for Raft."""
+
+    duration_ms: int
+
+
 class SnapshotSaved(NamedTuple):
     """Our own snapshot at ``meta.index`` is durable; the log before it may be compacted.
 
@@ -269,6 +275,7 @@ Event: TypeAlias = (
     | DiskSpace
     | Marks
     | DeferCommits
+    | WasBusy
     | SnapshotSaved
     | SnapshotRead
     | LogRead
@@ -482,6 +489,9 @@ class Engine(Protocol):
 
     def is_quiet(self) -> bool:
         """Whether ``take`` would be empty. A hint that saves work; False is always right."""
+
+    def pulses(self) -> list[tuple[int, bytes]]:
+        """Encoded signs of life, by peer, that may leave during a long turn. Changes nothing."""
 
     def is_established(self) -> bool:
         """Whether leadership is established now, after the events since the last ``take``."""

@@ -10,6 +10,8 @@ A turn handles everything that arrived since the previous one:
 Peers come first: their disks then work in parallel with ours, and they hear of a commit before any
 client does. Our disk is next, then clients; clients go before the disk if the loop may block on it.
 
+Work that cannot be divided calls ``pulse``, which tells the peers that this node is alive.
+
 Invariants:
     * at most one turn is scheduled
     * one transport write per peer and per connection in a turn
@@ -26,7 +28,7 @@ import time
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
+from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer, WasBusy
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import InvariantBroken
 from quorate.events import SNAPSHOT_INSTALLED
@@ -50,6 +52,9 @@ MOMENT_SECONDS_MAX: Final = 0.005
 IDLE_TICK_SECONDS: Final = 0.020
 IDLE_TICKS_MAX: Final = 4
 UNUSED_TICK_SECONDS: Final = 0.050
+_LARGE_BYTES: Final = 4_096
+BUSY_SECONDS_MAX: Final = 10.0
+"""A node whose tick is later than this sends no more pulses, so that another can take over."""
 
 
 class Peers(Protocol):
@@ -89,6 +94,7 @@ class Driver:
         measures: records turns, batches and late ticks.
         log_turn: called with turns that have events to log.
         is_unused: whether no client depends on this node's time, so that it may tick rarely.
+        pulse_seconds: the time between pulses, and from a missed tick to the first.
     """
 
     def __init__(
@@ -100,6 +106,7 @@ class Driver:
         measures: Measures | None = None,
         log_turn: Callable[[ServerTurn], None] = lambda _: None,
         is_unused: Callable[[], bool] | None = None,
+        pulse_seconds: float = 0.050,
     ) -> None:
         self._server = server
         self._clock = clock
@@ -110,6 +117,9 @@ class Driver:
         self._log_turn = log_turn
         self._is_unused = is_unused
         self._due_seconds = self._turn_started_seconds = 0.0
+        self._pulse_seconds = pulse_seconds
+        self._pulse_due_seconds = float("inf")
+        self._has_pulsed = False  # since the last tick
         self._idle_ticks = 0  # in a row, without a turn
         self._loop = asyncio.get_running_loop()
         self._scheduled = False
@@ -179,8 +189,23 @@ class Driver:
         if not self._scheduled and not self._server.is_quiet():
             self._turn()
 
+    def pulse(self) -> None:
+        """Work is advancing: send signs of life if it has kept the node from its tick."""
+        now = monotonic()
+        if now < self._pulse_due_seconds or self._stopped:
+            return
+        self._pulse_due_seconds = now + self._pulse_seconds
+        if now - self._due_seconds < BUSY_SECONDS_MAX and (sends := self._server.replica.pulses()):
+            self._has_pulsed = True
+            self._peers.send(sends)
+
     def _tick(self) -> None:
         now = monotonic()
+        if self._has_pulsed:
+            self._has_pulsed = False
+            # The time up to the first pulse counts, so a node that is always busy has timeouts too.
+            busy_seconds = now - self._due_seconds - self._pulse_seconds
+            self._server.control(WasBusy(max(0, int(1000 * busy_seconds))))
         self._measures.loop_delay.observe(max(0.0, now - self._due_seconds))
         if self._clients.pinged:
             self._clients.deliver_pings()
@@ -197,6 +222,7 @@ class Driver:
             seconds = IDLE_TICK_SECONDS if self._server.is_quiet() else TICK_SECONDS
             self.wake()
         self._due_seconds = now + seconds
+        self._pulse_due_seconds = self._due_seconds + self._pulse_seconds
         self._ticker = self._loop.call_later(seconds, self._tick)
 
     def _turn(self) -> None:
@@ -313,6 +339,8 @@ class Driver:
             clients = self._clients
             for conn, data in turn.writes:
                 clients.write(conn, data)
+                if len(data) > _LARGE_BYTES:
+                    self.pulse()
             self._measures.stages.reply.observe(monotonic() - begin)
 
     def _carry_out_rare_effects(self, turn: ServerTurn) -> None:

@@ -162,7 +162,9 @@ class Node:
             measures=measures,
             log_turn=self._turn_logger.log,
             is_unused=self._is_unused if _may_tick_rarely(settings) else None,
+            pulse_seconds=server.settings.engine.heartbeat_ms / 2_000,
         )
+        server.service.tree.state.work.on_pulse = driver.pulse
         self._clients = ClientListener(server, driver.wake, _client_bounds(settings, owner))
         self._damage, self._is_in_doubt = recovered.damage, bool(recovered.doubted_index)
         self._backups = SnapshotPages(

@@ -22,14 +22,16 @@ from quorate.objects.wire import OUT_OF_STEPS
 from quorate.recording.image import Fields, encode
 from quorate.recording.tape import ANSWER, Tape
 from quorate.service.server import CoordinationServer, ServerSettings
+from quorate.tree.work import Work
 
 TRANSIENT: Final[dict[type, Callable[[], Fields]]] = {
     Instance: lambda: dict.fromkeys(("_it", "_tracker", "_plain_data", "_conversion", "error")),
     StoredInstance: lambda: dict.fromkeys(("_plain_data", "_conversion")),
     Level1Instance: lambda: dict.fromkeys(("_it", "_data", "error")),
     Host: lambda: {"reports": deque(maxlen=REPORTS_MAX), "label": None},
+    Work: lambda: {"on_pulse": None},
 }
-"""Caches of users' objects, and what serves the log: checkpoints have these values instead."""
+"""Caches of users' objects, and what serves the log or driver: checkpoints have these values."""
 
 IGNORED: Final[dict[type, Container[object]]] = {
     **{kind: empty() for kind, empty in TRANSIENT.items()},

@@ -15,6 +15,7 @@ from quorate.consensus.engine import (
     SnapshotRead,
     SnapshotSaved,
     TransferLeadership,
+    WasBusy,
 )
 
 
@@ -74,4 +75,5 @@ ReplicaControl: TypeAlias = (
     | TransferLeadership
     | ChangeMembership
     | NoteIncarnation
+    | WasBusy
 )

@@ -385,6 +385,10 @@ class Replica(Replicated):
         self._out = self._new_turn()
         return turn
 
+    def pulses(self) -> list[tuple[int, int, bytes]]:
+        """Signs of life for the peers; the only call that is allowed in the middle of another."""
+        return [(peer, Channel.ENGINE, data) for peer, data in self.engine.pulses()]
+
     def is_quiet(self) -> bool:
         """Whether ``take`` would return an empty turn, so that it may be skipped.
 

@@ -18,6 +18,7 @@ from quorate.protocol.unfinished import Unfinished
 from quorate.service.client import Client
 from quorate.service.path_limit import creates_long_path
 from quorate.service.settings import ServiceSettings
+from quorate.tree.work import Work
 
 SHARE_BYTES_MIN: Final = 16 << 10
 """Smallest share of outstanding bytes, regardless of the number of connections."""
@@ -30,12 +31,14 @@ class AdmissionControl:
         unfinished: partly received requests.
     """
 
-    def __init__(self, settings: ServiceSettings) -> None:
+    def __init__(self, settings: ServiceSettings, work: Work) -> None:
         self.unfinished = Unfinished()
         self._settings = settings
         self._connections = 0
         self._share_bytes = settings.connection_outstanding_bytes_max
-        self._is_refused = partial(creates_long_path, path_bytes_max=settings.path_bytes_max)
+        self._is_refused = partial(
+            creates_long_path, path_bytes_max=settings.path_bytes_max, work=work
+        )
         self._unfinished_due_ms = 0  # time of the next timeout check
 
     def enter(self, connection: int) -> ClientConnection:

@@ -48,6 +48,7 @@ from quorate.tree.objects import method_key
 from quorate.tree.table import Packing
 from quorate.tree.tree import Tree
 from quorate.tree.watch_events import Watches
+from quorate.tree.work import Work
 
 GAP: Final = "gap"
 """The operation of a record that says: the changes up to its zxid came in a snapshot."""
@@ -167,7 +168,7 @@ class AuditingTree(Tree):
                     reply = replies[-1][REPLY_HEADER.size :]
                     if prepared is not None:
                         self._note_finish(prepared, time_ms, reply)
-                    elif changes := _changes(opcode, frame[body_at:], reply):
+                    elif changes := _changes(opcode, frame[body_at:], reply, self.state.work):
                         identities = self.sessions[session_id].identities
                         self._note(changes, time_ms, session_id, identities)
                 done = stop
@@ -186,7 +187,9 @@ class AuditingTree(Tree):
             return None
 
     def _note_finish(self, prepared: Prepared, date_ms: int, reply: bytes) -> None:
-        changes = _multi_changes(read_multi(Reader(prepared.parts), ALL_PARTS), reply)
+        changes = _multi_changes(
+            read_multi(Reader(prepared.parts), ALL_PARTS, self.state.work), reply
+        )
         self._note(changes, date_ms, prepared.session_id, prepared.identities)
 
     def _note_policy(self, old: Policy, date_ms: int, session_id: int) -> None:
@@ -199,6 +202,7 @@ class AuditingTree(Tree):
     ) -> None:
         session = self.sessions.get(session_id)
         for operation, path, method in changes:
+            self.state.work.pulse()
             if operation not in ("set_acl", "access") and not self._with_data:
                 continue
             znode = self.znodes.get(path) if operation in ("create", "set_acl") else None
@@ -241,14 +245,14 @@ def take_records(tree: Tree) -> list[AuditRecord]:
     return records
 
 
-def _changes(opcode: int, body: bytes, reply: bytes) -> list[_Change]:
+def _changes(opcode: int, body: bytes, reply: bytes, work: Work) -> list[_Change]:
     """The changes by a request whose reply has no error."""
     if opcode == OpCode.CREATE_TTL and read_create(Reader(body), opcode).flags == COUNTER_MODE:
         return [("raise_counter", Reader(reply).string(), b"")]
     if opcode in CREATES:
         return [("create", Reader(reply).string(), b"")]
     if opcode in (OpCode.MULTI, OpCode.DECIDE):
-        return _multi_changes(read_parts(Reader(body), opcode), reply)
+        return _multi_changes(read_parts(Reader(body), opcode, work), reply)
     if opcode == OpCode.CALL:
         path, _token, name, _acl, asked = parse_call(body, 0, len(body))
         is_applied = reply[:1] in (RESULT, PARKED, UNSURE)

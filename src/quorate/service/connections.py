@@ -16,7 +16,7 @@ from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, Xid, encode_reply
 from quorate.service.admission import AdmissionControl
 from quorate.service.authenticator import Credentials
-from quorate.service.client import Client, RequestHandler
+from quorate.service.client import READS_AHEAD_MAX, Client, RequestHandler
 from quorate.service.counters import ClosedConnection, Counters
 from quorate.service.group_client import GroupClient, LockWaits
 from quorate.service.read_barriers import ReadBarriers
@@ -64,7 +64,7 @@ class Connections:
         self.dirty: list[Client] = []
         self.has_older_clients = False
         self.full_before: list[Client] = []
-        self.admission = AdmissionControl(settings)
+        self.admission = AdmissionControl(settings, budget.work)
         self.barriers = ReadBarriers()
         self.counters = Counters()
         self.lock_waits = lock_waits
@@ -312,6 +312,8 @@ class Connections:
             out = client.out if queries is None else self._take_ready(client, queries)
             if out:  # empty if the client has disconnected
                 data = out[0] if len(out) == 1 else b"".join(out)
+                if len(out) > READS_AHEAD_MAX:
+                    budget.work.pulse()
                 self.counters.bytes_out += len(data)
                 client.traffic.sent += len(out)
                 writes.append((client.number, data))

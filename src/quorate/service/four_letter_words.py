@@ -59,6 +59,7 @@ class FourLetterWords:
 
     def answer(self, word: bytes) -> bytes:
         """Answer a four-letter word; for ``crst`` and ``srst``, if allowed, reset first."""
+        self._state.work.pulse()
         if self._state.is_gated and word in self.view.allowed and word not in ALLOWED_WORDS:
             return word + _NEEDS_OPERATOR
         if word in RESETS and word in self.view.allowed:

@@ -56,6 +56,7 @@ from quorate.tree.reserve import (
 )
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
+from quorate.tree.work import Work
 from quorate.tree.writes import is_withheld
 from quorate.tree.znode import acl_of, data_size_of
 
@@ -117,7 +118,7 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
             reader.int32()
             growth.count(STAGED_FACTOR * len(reader.string()))
         else:
-            _count_parts(growth, state, session, _read_parts(reader, opcode))
+            _count_parts(growth, state, session, _read_parts(reader, opcode, state.work))
     except (struct_error, RemoteProtocolError):
         return Growth()  # apply reports the error
     return growth
@@ -141,7 +142,7 @@ def _has_grant(state: State, session: Session | None, opcode: int, reader: Reade
         return rights.is_unlimited
     if opcode in (OpCode.CALL, OpCode.EXCHANGE):
         return rights.permits(reader.string(), WRITE)
-    for part in _read_parts(reader, opcode):
+    for part in _read_parts(reader, opcode, state.work):
         if isinstance(part, (Create, Delete)):
             path, needed = parent_of(part.path), CREATE | DELETE
         elif isinstance(part, (SetData, SetAcl)):
@@ -162,9 +163,9 @@ def _is_repeated(session: Session | None, serial: int) -> bool:
     return serial < results.first_unanswered or serial in results.by_serial
 
 
-def _read_parts(reader: Reader, opcode: int) -> list[Part]:
+def _read_parts(reader: Reader, opcode: int, work: Work | None = None) -> list[Part]:
     if opcode in WITH_PARTS:
-        return read_parts(reader, opcode)
+        return read_parts(reader, opcode, work)
     if opcode in CREATES:
         return [read_create(reader, opcode)]
     if opcode == OpCode.SET_DATA:
@@ -178,6 +179,7 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
     sizes: dict[bytes, int] = {}  # as the earlier parts leave them
     identities: Identities = () if session is None else session.identities
     for part in [part for part in parts if not _is_machines_record(session, part.path)]:
+        state.work.pulse()
         path = part.path
         znode = state.znodes.get(path)
         present = 0 if znode is None else footprint_bytes(path, znode)

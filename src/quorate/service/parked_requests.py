@@ -128,11 +128,11 @@ def may_call(state: State, session: Session, path: bytes, name: bytes) -> bool:
     return is_free and parent is not None and parent.acl.permits(CREATE, session.identities)
 
 
-def _sets_before_deletes(reader: Reader) -> list[SetData]:
+def _sets_before_deletes(state: State, reader: Reader) -> list[SetData]:
     """A runner stops at a bad set, so it must not get one whose object is gone by then."""
     sets: list[SetData] = []
     deleted: set[bytes] = set()
-    for part in read_multi(reader):
+    for part in read_multi(reader, work=state.work):
         if isinstance(part, Delete):
             deleted.add(part.path)
         elif isinstance(part, SetData) and part.path not in deleted:
@@ -144,7 +144,7 @@ def _sets(state: State, session: Session, opcode: int, reader: Reader) -> list[N
     if opcode == _SET_DATA:
         parts = [SetData(reader.string(), reader.buffer(), 0)]
     else:
-        parts = _sets_before_deletes(reader)
+        parts = _sets_before_deletes(state, reader)
     needs: list[Need] = []
     for part in parts:
         path, data = part.path, part.data

@@ -21,6 +21,7 @@ from quorate.tree.group.group import Group
 from quorate.tree.multi import Create, Delete, read_parts
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
+from quorate.tree.work import Work
 
 SHARE_DIVISOR: Final = 4
 """Parked writes may fill this part of ``data_max`` or ``outstanding_max``, whichever is less."""
@@ -61,7 +62,7 @@ class ParkingRoom:
         if group.parking.size_bytes + self._submissions.in_log_bytes <= share_bytes:
             return False
         is_behind = session is not None and session.session_id in group.parking.sessions
-        return is_behind or _meets_lock(group, frame)
+        return is_behind or _meets_lock(group, frame, self._state.work)
 
     def growth_bytes(self) -> int:
         """What the parked writes will add to the data; each is parsed once."""
@@ -88,12 +89,12 @@ def is_commit_step(frame: bytes) -> bool:
     return int32_at(frame, opcode_at(frame)) in _STEPS
 
 
-def _meets_lock(group: Group, frame: bytes) -> bool:
+def _meets_lock(group: Group, frame: bytes, work: Work) -> bool:
     reader = Reader(frame, opcode_at(frame))
     try:
         opcode = reader.int32()
         if opcode == OpCode.MULTI:
-            parts = read_parts(reader, opcode)
+            parts = read_parts(reader, opcode, work)
             paths = [(part.path, isinstance(part, (Create, Delete))) for part in parts]
         else:
             paths = [(reader.string(), opcode != OpCode.SET_DATA)]

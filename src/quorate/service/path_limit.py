@@ -18,13 +18,14 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree.multi import CREATES, WITH_PARTS, Create, read_parts
+from quorate.tree.work import Work
 
 _OPCODE_AT: Final = 8
 _BODY_AT: Final = 12
 _ONCE_HEAD: Final = Struct(">qqi")
 
 
-def creates_long_path(frame: bytes, path_bytes_max: int) -> bool:
+def creates_long_path(frame: bytes, path_bytes_max: int, work: Work) -> bool:
     """Whether this length-prefixed request creates a path over the limit; False if malformed."""
     try:
         (opcode,) = INT.unpack_from(frame, _OPCODE_AT)
@@ -37,7 +38,7 @@ def creates_long_path(frame: bytes, path_bytes_max: int) -> bool:
             return bool(size > path_bytes_max)
         if opcode not in WITH_PARTS:
             return False
-        parts = read_parts(Reader(frame, body_at), opcode)
+        parts = read_parts(Reader(frame, body_at), opcode, work)
     except (struct_error, RemoteProtocolError):
         return False  # apply reports the error
     return any(isinstance(part, Create) and len(part.path) > path_bytes_max for part in parts)

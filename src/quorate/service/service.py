@@ -203,6 +203,8 @@ class ClientService(RequestHandler):
             else:
                 client.take_in(kind, frames, self)
             self._work.left -= _FRAME_WORK
+            if self._work.left <= 0:
+                self._work.pulse()
         if (
             client.outstanding_bytes  # 0 if all requests were answered at once
             and not client.paused
@@ -237,6 +239,8 @@ class ClientService(RequestHandler):
         """Answer a request from local state."""
         if client.ended:
             return
+        if self._work.left <= 0:  # it could not wait for a later turn
+            self._work.pulse()
         client.traffic.received += 1
         session = client.session
         assert session is not None
@@ -348,6 +352,7 @@ class ClientService(RequestHandler):
 
     def statistics(self) -> ServiceStatistics:
         """Counters since the start of this process."""
+        self._work.pulse()
         return self._counters.statistics(
             self.tree,
             [client.traffic for client in self._clients.values()],

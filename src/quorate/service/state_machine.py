@@ -119,6 +119,7 @@ class TreeStateMachine:
             else:
                 run, position = read_run(payload, position)
                 self._apply_run(run, context)
+        self._state.work.pulse()
         self._tree.fold_changes()
 
     def snapshot(self) -> Iterator[bytes]:

@@ -100,6 +100,7 @@ def _set_watches(
         _tell_or_arm(client, path, Kind.CHILDREN, event, tree, watches, deleted)
     for kind, paths in ((Kind.PERSISTENT, request.persistent), (Kind.RECURSIVE, request.recursive)):
         for path in paths:
+            watches.work.pulse()
             watches.arm(kind, path, client)
             if not _may_watch(client, path, kind, tree):  # its shard has moved; a read says so
                 if _is_granted(client, path, tree):
@@ -117,6 +118,7 @@ def _tell_or_arm(
     watches: ClientWatches,
     deleted: set[bytes],
 ) -> None:
+    watches.work.pulse()
     if event == EventType.DELETED and _is_granted(client, path, tree):
         if path not in deleted:
             deleted.add(path)

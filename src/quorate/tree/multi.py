@@ -24,6 +24,7 @@ from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
 from quorate.tree.state import State, Transaction
 from quorate.tree.watch_events import DeferredWatches
+from quorate.tree.work import Work
 from quorate.tree.znode import Stored, Znode, encode_stat
 
 _ERROR: Final = -1
@@ -117,7 +118,9 @@ def read_create(reader: Reader, opcode: int) -> Create:
     return Create(opcode, path, data, OPEN_ACL if acl == OPEN_ACL.entries else acl, flags, ttl_ms)
 
 
-def read_multi(reader: Reader, further: frozenset[int] = MULTI_PARTS) -> list[Part]:
+def read_multi(
+    reader: Reader, further: frozenset[int] = MULTI_PARTS, work: Work | None = None
+) -> list[Part]:
     """Read the body of a multi up to its end mark.
 
     Raises:
@@ -129,16 +132,18 @@ def read_multi(reader: Reader, further: frozenset[int] = MULTI_PARTS) -> list[Pa
         if is_end:
             return parts
         parts.append(_read_part(reader, opcode, further))
+        if work is not None:
+            work.pulse()
 
 
-def read_parts(reader: Reader, opcode: int) -> list[Part]:
+def read_parts(reader: Reader, opcode: int, work: Work | None = None) -> list[Part]:
     """The parts in the body of one of ``WITH_PARTS``; raises as ``read_multi`` does."""
     if opcode != OpCode.MULTI:
         read_id(reader)
     if opcode == OpCode.DECIDE:
         reader.string()
         read_longs(reader)
-    return read_multi(reader, MULTI_PARTS if opcode == OpCode.MULTI else ALL_PARTS)
+    return read_multi(reader, MULTI_PARTS if opcode == OpCode.MULTI else ALL_PARTS, work)
 
 
 def _read_part(reader: Reader, opcode: int, further: frozenset[int]) -> Part:
@@ -245,6 +250,7 @@ _Undo: TypeAlias = _UndoCreate | _UndoDelete | _UndoSetData | _UndoSetAcl
 
 def _undo_all(state: State, undo_log: list[_Undo]) -> None:
     for undo in reversed(undo_log):
+        state.work.pulse()
         undo.undo(state)
 
 
@@ -327,6 +333,7 @@ def _apply_if_it_fits(
 
 def _apply_part(state: State, txn: Transaction, part: Part, undo_log: list[_Undo]) -> bytes:
     """Apply one part and return its result as it goes over the wire."""
+    state.work.pulse()
     if isinstance(part, (Check, Unchanged)):
         if not state.is_finishing:  # a check of an object may depend on this node's copy
             if isinstance(part, Check):

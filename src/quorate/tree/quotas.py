@@ -39,6 +39,7 @@ from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.paths import SYSTEM, found_above
 from quorate.tree.refused import Refused
 from quorate.tree.table import Table
+from quorate.tree.work import Work
 from quorate.tree.znode import Stored, Znode, data_of, data_size_of
 
 QUOTA: Final = b"/zookeeper/quota"
@@ -47,6 +48,7 @@ BELOW_QUOTA: Final = QUOTA + b"/"
 _LIMITS: Final = b"zookeeper_limits"
 _STATS: Final = b"zookeeper_stats"
 _EXCESSES_MAX: Final = 100
+_SIBLINGS_MAX: Final = 4_096
 
 LEVELS_MAX: Final = 16
 """Maximum depth of a subtree with a quota. All nodes must agree."""
@@ -89,6 +91,7 @@ class ZnodeStore(Protocol):
     """The part of ``State`` that quotas use."""
 
     znodes: Table
+    work: Work
     excesses: dict[Excess, None]
 
     def find(self, path: bytes) -> Znode | None: ...
@@ -111,7 +114,11 @@ class Usage:
         find = state.znodes.__getitem__
         groups = [[self.path]] if self.path in state.znodes else []
         while groups:
-            paths = groups.pop()
+            state.work.pulse()
+            paths = groups[-1][-_SIBLINGS_MAX:]
+            del groups[-1][-_SIBLINGS_MAX:]
+            if not groups[-1]:
+                groups.pop()
             siblings = list(map(find, paths))
             self.znodes += len(siblings)
             self.weigh(paths, siblings)

@@ -325,6 +325,7 @@ def _multi_read(request: Request, reader: Reader) -> bytes:
             path, _ = reader.string(), reader.boolean()
             part = _read_part(request, opcode, path)
             request.state.work.left -= 2 * REQUEST_WORK
+            request.state.work.pulse()
             size += sum(map(len, part))
             if size > REPLY_SIZE_MAX:
                 raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -375,6 +376,7 @@ def count_below(state: State, top: bytes) -> int:
             if count > len(loose):
                 return _count_by_parents(state, top)
             state.work.left -= len(znode.children) * NAME_WORK
+            state.work.pulse()
             pending += [child for child in znode.children if child in loose]
     return count
 

@@ -172,7 +172,7 @@ def apply_multi_request(
     """
     further = MULTI_PARTS if state.level >= LEVEL_WITH_GROUPS else ZOOKEEPER_PARTS
     try:
-        parts = read_multi(Reader(frames, at + 12, stop), further)
+        parts = read_multi(Reader(frames, at + 12, stop), further, state.work)
     except RemoteProtocolError:
         raise _malformed() from None
     happened, body = apply_multi(state, txn, parts)

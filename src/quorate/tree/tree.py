@@ -135,6 +135,7 @@ class Tree:
         self._state = State(exists_needs_read=exists_needs_read, host=host, packing=packing)
         self.host = self._state.host
         self.watches.gate = self._state.gate
+        self.watches.work = self._state.work
         self._state.gate.on_new_grants = self.watches.wake_caches
 
     # ---- reading -------------------------------------------------------------------------------
@@ -437,6 +438,7 @@ class Tree:
         return True
 
     def _is_reapable(self, path: bytes, time_ms: int, *, with_containers: bool = True) -> bool:
+        self._state.work.pulse()
         znode = self._state.znodes.get(path)
         if not isinstance(znode, Znode) or path not in self._state.containers or znode.children:
             return False

@@ -19,6 +19,7 @@ from typing import Any, Final
 from quorate.protocol.zookeeper import EventType
 from quorate.tree.acl import Acl
 from quorate.tree.gate import Gate
+from quorate.tree.work import Work
 
 
 class EventSink(ABC):
@@ -59,9 +60,11 @@ class Watches(EventSink):
 
     Attributes:
         gate: that of the tree, which sets it.
+        work: likewise.
     """
 
     gate: Gate
+    work: Work
 
     @abstractmethod
     def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:

@@ -36,6 +36,7 @@ from quorate.tree.lock_queue import LockQueue
 from quorate.tree.paths import found_above, parent_of
 from quorate.tree.rights import LOOK_UP
 from quorate.tree.watch_events import DELETED, Watches
+from quorate.tree.work import Work
 
 _ONE_SHOT: Final = 1
 _PERSISTENT: Final = 2
@@ -105,6 +106,7 @@ class ClientWatches(Watches):
         self.per_connection_max = per_connection_max or in_all_max
         self.in_all_max = in_all_max
         self.gate = Gate()
+        self.work = Work()
         self.data: Table = {}
         self.children: Table = {}
         self.recursive: Table = {}
@@ -284,6 +286,7 @@ class ClientWatches(Watches):
             zxid: of the transaction; goes into the event, as in ZooKeeper since 3.9.
             acl: of the znode as it is, or was when it is gone.
         """
+        self.work.pulse()
         if table is self.queues:
             self._update_queue(event_type, path, zxid)
             return

@@ -466,6 +466,7 @@ def end_session(state: State, watches: EventSink, zxid: int, session: Session) -
         state.group.admit_end(session)
         state.group.ledger.aborted.pop(session.session_id, None)
     for path in sorted(session.ephemerals):
+        state.work.pulse()
         if state.group is None or state.group.owns(path):
             # Not for a parked call: the copies of an object may differ.
             is_lapse = session.standing == ADOPTED and parent_of(path) not in state.objects

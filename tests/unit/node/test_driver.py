@@ -76,6 +76,28 @@ def test_many_wakes_make_one_turn_after_everything_that_is_ready() -> None:
     run(story)
 
 
+def test_long_work_sends_pulses_and_is_reported_before_the_next_tick(monkeypatch) -> None:
+    """Short work sends none, and neither does work that never ends."""
+    now = [0.0]
+    monkeypatch.setattr("quorate.node.driver.monotonic", lambda: now[0])
+
+    async def story() -> None:
+        now[0], server = 0.0, FakeServer()
+        server.replica = SimpleNamespace(pulses=lambda: [now[0]])
+        driver, recorder = build(server, [])
+        driver.start()
+        for seconds in (0.03, 0.07, 0.08, 0.13, 9, 11):
+            now[0] = seconds
+            driver.pulse()
+        assert recorder.done == [("peers", "send", [at]) for at in (0.07, 0.13, 9)]
+        await eventually(lambda: len(server.named("tick")) > 2)
+        driver.stop()
+        assert server.named("WasBusy") == [("WasBusy", pytest.approx(10_940, abs=1))]
+        assert server.named("tick", "WasBusy")[1][0] == "WasBusy"
+
+    run(story)
+
+
 def test_peers_then_disk_then_clients() -> None:
     """Other nodes' disks start before ours does; clients come last; the rare follows."""
 

@@ -81,6 +81,7 @@ In neither
     full disks                                   ``space.on_disk_space``
     a log that is larger than memory             ``log_paging.evict``
     catching up while writes go on               ``catch_up.compact``
+    signs of life during a long turn             ``busy.pulses``, ``busy.on_was_busy``
     witnesses                                    ``sending.withheld``
     failover when a connection closes            ``election.on_leader_closed``
 """

@@ -46,9 +46,11 @@ from quorate.consensus.engine import (
     SnapshotSaved,
     Tick,
     TransferLeadership,
+    WasBusy,
 )
 from quorate.consensus.entry import Recovered, SnapshotMeta
 from quorate.consensus.raft import (
+    busy,
     codec,
     doubt,
     election,
@@ -166,6 +168,10 @@ class RaftEngine(Engine):
         return not (
             state.following.is_ack_due or state.forwarded.unsent or state.repair is not None
         )
+
+    def pulses(self) -> list[tuple[int, bytes]]:
+        """Encoded signs of life, by peer (``busy.py``)."""
+        return [(peer, self.encode(message)) for peer, message in busy.pulses(self.state)]
 
     def is_established(self) -> bool:
         """Whether leadership is established now, after the events since the last ``take``."""
@@ -380,6 +386,7 @@ _ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
     ChangeMembership: _on_change_membership,
     DiskSpace: _on_disk_space,
     Marks: forgetting.on_marks,
+    WasBusy: busy.on_was_busy,
     DeferCommits: sending.on_defer_commits,
     SnapshotSaved: _on_snapshot_saved,
     SnapshotRead: _on_snapshot_read,

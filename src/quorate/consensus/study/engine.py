@@ -595,6 +595,10 @@ class StudyEngine(ABC):
         """False, which is always right."""
         return False
 
+    def pulses(self) -> list[tuple[int, bytes]]:
+        """None: these engines are silent during a long turn."""
+        return []
+
     def is_established(self) -> bool:
         """Whether leadership is established now, after the events since the last ``take``."""
         return self.state.is_established

@@ -78,7 +78,7 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     state.gate.require_some_grant(txn.session)
     txn_id, session, ledger = read_id(reader), txn.session, group.ledger
     parts_at = reader.at
-    parts = read_multi(reader, ALL_PARTS)
+    parts = read_multi(reader, ALL_PARTS, state.work)
     if txn_id.home == group.number or txn_id.home < 1:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     has_room = not ledger.is_full and teams.may_prepare(state.gate, group, session)
@@ -182,7 +182,7 @@ def _admit_parts(
 def _decide(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     state.gate.require_some_grant(txn.session)
     txn_id, others, forgotten = read_id(reader), reader.string(), read_longs(reader)
-    parts, session, ledger = read_multi(reader, ALL_PARTS), txn.session, group.ledger
+    parts, session, ledger = read_multi(reader, ALL_PARTS, state.work), txn.session, group.ledger
     mark = read_mark(reader)
     is_known = all(other and other != group.number for other in others)
     if txn_id.home != group.number or not is_known or len(set(others)) < len(others):
@@ -270,7 +270,7 @@ def _seal_awaits_transactions(group: Group) -> bool:
 
 
 def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Prepared) -> bytes:
-    parts = read_multi(Reader(prepared.parts), ALL_PARTS)
+    parts = read_multi(Reader(prepared.parts), ALL_PARTS, state.work)
     for part in parts:
         if isinstance(part, Regroup):
             roster.regroup(state, group, txn, part)

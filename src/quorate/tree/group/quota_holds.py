@@ -21,7 +21,7 @@ def hold(state: State, txn: TransactionId, prepared: Prepared) -> None:
     if quotas is None or txn in quotas.holds or prepared.is_hand_over or not prepared.exclusive:
         return
     holds: list[Hold] = []
-    for part in read_multi(Reader(prepared.parts), ALL_PARTS):
+    for part in read_multi(Reader(prepared.parts), ALL_PARTS, state.work):
         if isinstance(part, Create):
             size = plain_bytes(len(part.path) + SEQUENCE_BYTES, len(part.data or b""))
             holds.append(Hold(part.path, 1, size + entries_bytes(part.acl, prepared.identities)))

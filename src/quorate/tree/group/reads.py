@@ -108,6 +108,7 @@ def read(state: State, watches: Watches, session: Session, frame: bytes, watcher
             if opcode in _OF_GROUPS:
                 return encode_reply(xid, state.zxid, 0, _answer(state, group, session, frame))
             for kind, path in granted_in(state.gate, session, frame, opcode):
+                state.work.pulse()
                 if not _is_whole(state, group, kind, path):
                     raise moved(session)
                 if group.is_moving and opcode in _WITH_STAT and path in group.shards.spread:
