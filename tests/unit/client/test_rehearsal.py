@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
 from quorate.client.core.participant import Stage
@@ -119,6 +120,8 @@ def test_the_session_goes_on_with_a_hold_long_before_its_lease_needs_renewal(is_
     at, story, contender = attempt.commit(), attempt.story, attempt.contender
     assert (contender.is_sure(story.now_ms), contender.fence) == (True, 5)
     assert at.until_ms < story.now_ms + story.core.lease.span_ms // 4
+    # The session would send a read ahead of this, so it could not take it over.
+    assert not attempt.shortcut.encode(at, requests.delete(attempt.path + b"/x", "", None))
     attempt.shortcut.catch_up(at)
     assert story.turn() == []
     if is_deleted:

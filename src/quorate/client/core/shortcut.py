@@ -93,7 +93,7 @@ class Shortcut:
     def encode(self, at: Position, request: Request[Any]) -> bytes:
         """Encode the request that follows position ``at``; empty if the core must send it."""
         if request.kind is _WRITE:
-            if self._has_one_shots and self._may_end_a_hold(request):
+            if (at.holds or self._has_one_shots) and self._may_end_a_hold(at, request):
                 return b""
             is_first = request.is_ephemeral and not self._has_ephemerals
             return b"" if is_first else self.encode_write(at, request)
@@ -105,9 +105,12 @@ class Shortcut:
             return b""
         return encode_request(at.xid + 1, request.opcode, request.body)
 
-    def _may_end_a_hold(self, request: Request[Any]) -> bool:
-        """Whether the write deletes a child of a lock in use (``Participants.before_request``)."""
-        return any(self.core.one_shots.has(path) for path in parents_of_deleted(request))
+    def _may_end_a_hold(self, at: Position, request: Request[Any]) -> bool:
+        """Whether the write deletes a child of a watched path (``Participants.before_request``)."""
+        held = [each.wire_path for each in at.holds]
+        return any(
+            path in held or self.core.one_shots.has(path) for path in parents_of_deleted(request)
+        )
 
     def encode_write(self, at: Position, request: Request[Any]) -> bytes:
         """Encode a write like ``encode``, without its checks for holds and ephemeral znodes."""
