@@ -107,8 +107,8 @@ class LockQueue:
         self._waiting.pop(path, None)
         self._irregular.pop(path, None)
         woken = self._admit()
-        if self._markers and self._leaves_marker(path) and self._waiting and not woken:
-            woken.append(next(iter(self._waiting)))  # it times the delay while other readers hold
+        if self._markers and self._leaves_marker(path):
+            woken.extend(self._waiting)  # each times the delay, since those ahead may give up
         return woken
 
     def _leaves_marker(self, path: bytes) -> bool:
