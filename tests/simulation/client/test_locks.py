@@ -5,6 +5,7 @@ import logging
 
 import pytest
 
+from quorate import AclEntry, Permission
 from quorate.client.core import requests
 from support.virtual_time import in_virtual_time, until
 
@@ -94,3 +95,33 @@ async def test_waiters_take_their_turns_without_a_listing(cluster, ann, bob, eve
     await waiters
     assert (fences, listings) == (sorted(fences), [])
     assert not any(cluster.tree(group).watches.queues for group in (1, 2))
+
+
+@in_virtual_time()
+async def test_a_delay_goes_on_when_the_first_waiter_gives_up(cluster, ann, bob):
+    """The next one has timed it too."""
+    hold = await ann.lock("/l", delay_ms=10_000).acquire()
+    waits = [bob.lock("/l").acquire(timeout_ms=each) for each in (9_000, 12_000)]
+    outcomes = asyncio.gather(*waits, return_exceptions=True)
+    await asyncio.sleep(0.1)
+    await bob.delete(hold.path)
+    lost_seconds = cluster.loop.time()
+    assert (await outcomes)[1].is_sure
+    assert cluster.loop.time() - lost_seconds >= 10
+
+
+@pytest.mark.parametrize("reconnects", [False, True])
+@in_virtual_time()
+async def test_a_member_that_has_become_unreadable_is_seen_to_leave(cluster, ann, bob, reconnects):
+    """Its own deletion is no event for the follower."""
+    member, changes = await ann.members("/m").join("one").open(), bob.members("/m").changes()
+    assert await changes.next() == [b"one"]
+    if reconnects:
+        cluster.disconnect(bob)
+        await bob.exists("/m")
+    (name,) = await ann.children("/m")
+    await ann.set_acl(f"/m/{name}", [AclEntry(Permission.ADMIN, "world", "anyone")])
+    await member.close()
+    assert await changes.next(timeout_ms=1_000) == []
+    await changes.close()
+    await until(lambda: not cluster.tree().watches.recursive)

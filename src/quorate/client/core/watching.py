@@ -105,7 +105,7 @@ class WatchInbox(Inbox[Event]):
 
 
 class ChildrenInbox(WatchInbox):
-    """Events of a znode's children, for a reader that keeps a copy of them.
+    """Notes which children of a znode have changed, for a reader that keeps a copy of them.
 
     Attributes:
         changed: the names that have had an event, until the reader removes them; "" means all.
@@ -115,14 +115,13 @@ class ChildrenInbox(WatchInbox):
 
     def __init__(self, wire_path: bytes, prefix_size: int) -> None:
         super().__init__(wire_path, prefix_size, recursive=True)
-        self.changed: dict[str, None] = {"": None}
+        self.changed: dict[str, None] = {}
 
-    def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
-        """Note the name and append the event, unless it is of a deeper descendant."""
+    def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:  # noqa: ARG002
+        """Note the name, unless it is that of a deeper descendant."""
         name = wire_path[len(self.wire_path) :].removeprefix(b"/")
         if b"/" not in name:
             self.changed[name.decode() if len(self.changed) < EVENTS_MAX else ""] = None
-            super().deliver(kind, wire_path, zxid)
 
 
 class Watching:
@@ -251,12 +250,15 @@ class Watching:
         persistent: list[bytes] = []
         recursive: list[bytes] = []
         size = 0
-        for path in self._by_path:
+        for path, inboxes in self._by_path.items():
             if size + len(path) > SET_WATCHES_BYTES_MAX:
                 yield _set_watches(relative_zxid, persistent, recursive)
                 persistent, recursive, size = [], [], 0
             (recursive if path in self._recursive else persistent).append(path)
             size += 4 + len(path)
+            if path in self._recursive and not all(each.recursive for each in inboxes):
+                persistent.append(path)  # it also reports children that the client may not read
+                size += 4 + len(path)
         if persistent or recursive:
             yield _set_watches(relative_zxid, persistent, recursive)
 

@@ -50,59 +50,58 @@ class Members:
     def changes(self) -> Changes[list[bytes]]:
         """Iterate over the list that ``get`` returns: now, and after every change."""
         follower = _Follower(self._client, self._engine, self.path, self._root)
-        watch = Watch(self._engine, follower.inbox, self.path)
-        return Changes(self._engine, watch, follower.read, key=tuple)
+        return _MemberChanges(self._engine, self._client.watch(self.path), follower)
 
 
 class _Follower:
-    """Keeps the notes of a group's members, and reads only the znodes that have had an event."""
+    """Keeps the notes of a group's members, and reads only those that are new or were edited."""
 
     def __init__(self, client: Client, engine: Engine, path: str, root: str) -> None:
-        self.inbox = ChildrenInbox(encode_path(path, root), len(root.encode()))
         self._client, self._engine, self._path, self._root = client, engine, path, root
+        self._inbox = ChildrenInbox(encode_path(path, root), len(root.encode()))
         self._children: dict[str, tuple[int, int, bytes] | None] = {}  # fence, number and note
-        self._unread: dict[str, None] = {}  # kept if a read fails or is cancelled
+        self.edits = Watch(engine, self._inbox, path)
 
     async def read(self, *, timeout_ms: float | None) -> list[bytes]:
         due_ms = self._engine.due(timeout_ms)
-        for name in self.inbox.changed.copy():  # the client's thread may add more
-            self._unread[name] = None
-            del self.inbox.changed[name]
-        if "" in self._unread:
-            self._children = {}
-            await self._list(due_ms)
-        else:
-            await self._read_unread(due_ms)
-            stat = await self._client.exists(self._path, timeout_ms=self._engine.left(due_ms))
-            # A child that this client may not read comes and goes without an event.
-            if stat is None or stat.num_children != len(self._children):
-                await self._list(due_ms)
-        return [note for _, _, note in sorted(filter(None, self._children.values()))]
-
-    async def _list(self, due_ms: int | None) -> None:
+        await self.edits.skip(timeout_ms=timeout_ms)
         try:
             names = await self._client.children(self._path, timeout_ms=self._engine.left(due_ms))
         except NoNode:
             names = []
-        self._children = {name: self._children[name] for name in names if name in self._children}
-        self._unread = {name: None for name in names if name not in self._children}
-        await self._read_unread(due_ms)
+        changed, known = self._inbox.changed.copy(), self._children  # another thread may add more
+        self._children = {it: known[it] for it in names if it in known and it not in changed}
+        if "" in changed:
+            self._children = {}
+        for name in changed:
+            del self._inbox.changed[name]
+        await self._read([name for name in names if name not in self._children], due_ms)
+        return [note for _, _, note in sorted(filter(None, self._children.values()))]
 
-    async def _read_unread(self, due_ms: int | None) -> None:
-        paths = [join(self._path, name) for name in self._unread]
+    async def _read(self, names: list[str], due_ms: int | None) -> None:
+        paths = [join(self._path, name) for name in names]
         asked = [requests.get(encode_path(each, self._root), each) for each in paths]
         for request in asked:
             request.due_ms = due_ms
-        for name, answer in zip(self._unread, await self._engine.call_all(asked), strict=True):
+        for name, answer in zip(names, await self._engine.call_all(asked), strict=True):
             if isinstance(answer, Znode):
                 places = queue([name], MEMBER) if answer.stat.is_ephemeral else []
                 member = (answer.stat.fence, places[0].number, answer.data) if places else None
                 self._children[name] = member
-            elif isinstance(answer, NoNode):
-                self._children.pop(name, None)
-            else:
+            elif not isinstance(answer, NoNode):
                 raise answer
-        self._unread = {}
+
+
+class _MemberChanges(Changes[list[bytes]]):
+    """Wakes on a watch of the group's path: one of its subtree omits unreadable members."""
+
+    def __init__(self, engine: Engine, watch: Watch, follower: _Follower) -> None:
+        super().__init__(engine, watch, follower.read, key=tuple)
+        self._edits = follower.edits
+
+    async def close(self) -> None:
+        await self._edits.close()
+        await super().close()
 
 
 class Membership:
