@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 from quorate.client.address import join
 from quorate.client.caller import check_decorated, checked_work
 from quorate.client.core.contender import ContenderCore
+from quorate.client.core.session import session_of
 from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
 from quorate.client.errors import (
@@ -157,7 +158,7 @@ class Lock(Blocks):
                 raise TimedOutUnreachable(str(error)) from None
             except TimedOutBefore:
                 if not (wait or contender.was_blocked):
-                    raise self._unreachable_error() from None
+                    raise self._unreachable_error(contender) from None
                 return None, contender
             except QuorateError:
                 raise
@@ -173,11 +174,11 @@ class Lock(Blocks):
             holders = await self._holders(contender)
         except (TimedOutBefore, Unreachable):
             if contender.wait:
-                return self._unreachable_error()
+                return self._unreachable_error(contender)
         except QuorateError:
             pass  # rely on what the contender saw while it waited
         if not (holders or contender.was_blocked):
-            return self._unreachable_error()
+            return self._unreachable_error(contender)
         notes = ", ".join(repr(each.note[:100].decode(errors="replace")) for each in holders)
         reason = f": held by {notes}" if notes else f": {WITHHELD_TEXT}" * contender.was_withheld
         return LockBusy(f"{shown_path(self.path)} is not free{reason}", holders)
@@ -202,8 +203,8 @@ class Lock(Blocks):
         is_full = len(places) >= contender.permits and not (readers == places and contender.shared)
         return holders if is_full or contender.was_blocked else []
 
-    def _unreachable_error(self) -> TimedOutUnreachable:
-        reason = f"the node {self._client.server} did not answer within timeout_ms"
+    def _unreachable_error(self, contender: ContenderCore) -> TimedOutUnreachable:
+        reason = f"the node {session_of(contender).endpoint} did not answer within timeout_ms"
         return TimedOutUnreachable(f"{shown_path(self.path)}: {reason}; the lock may be free")
 
 
