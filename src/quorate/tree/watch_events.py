@@ -31,7 +31,7 @@ class EventSink(ABC):
         recursive: paths with recursive watches. While there are any, every creation, deletion
             and data change is reported, to the ``data`` table, whether its path is watched or not.
         queues: the ``LockQueue`` of each lock that this node grants. It is told of the creation and
-            deletion of every child, under the child's path.
+            deletion of every child, with the child's path and the lock's ACL.
     """
 
     data: dict[bytes, Any]
@@ -133,7 +133,7 @@ def fire_created(
     if path in watches.data or watches.recursive:
         watches.fire(watches.data, _CREATED, path, zxid, acl)
     if parent_path in watches.queues:
-        watches.fire(watches.queues, _CREATED, path, zxid, acl)
+        watches.fire(watches.queues, _CREATED, path, zxid, parent_acl)
     if parent_path in watches.children:
         watches.fire(watches.children, _CHILDREN_CHANGED, parent_path, zxid, parent_acl)
 
@@ -147,6 +147,6 @@ def fire_deleted(
     if path in watches.children:
         watches.fire(watches.children, DELETED, path, zxid, acl)
     if parent_path in watches.queues:
-        watches.fire(watches.queues, DELETED, path, zxid, acl)
+        watches.fire(watches.queues, DELETED, path, zxid, parent_acl)
     if parent_path in watches.children:
         watches.fire(watches.children, _CHILDREN_CHANGED, parent_path, zxid, parent_acl)

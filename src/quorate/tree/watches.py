@@ -27,7 +27,7 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.extensions import is_own_session
-from quorate.protocol.lock_grants import VERDICT_EVENT
+from quorate.protocol.lock_grants import UNDECIDED, VERDICT_EVENT
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
@@ -288,7 +288,7 @@ class ClientWatches(Watches):
         """
         self.work.pulse()
         if table is self.queues:
-            self._update_queue(event_type, path, zxid)
+            self._update_queue(event_type, path, zxid, acl)
             return
         in_data = table is self.data
         notified = self._take(self.data if in_data else self.children, path, in_data=in_data)
@@ -317,7 +317,7 @@ class ClientWatches(Watches):
             elif acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
                 watcher.notify(frame)
 
-    def _update_queue(self, event_type: int, path: bytes, zxid: int) -> None:
+    def _update_queue(self, event_type: int, path: bytes, zxid: int, acl: Acl) -> None:
         """Tell a lock's queue of a child's creation or deletion, and wake those it unblocks."""
         lock = parent_of(path)
         queue = self.queues.get(lock)
@@ -327,17 +327,18 @@ class ClientWatches(Watches):
             queue.add([path])
             return
         for contender in queue.remove(path):
-            self._tell_verdict(queue.verdict_on(contender), contender, zxid)
+            self._tell_verdict(queue.verdict_on(contender), contender, zxid, acl)
         if queue.is_empty:
             del self.queues[lock]
 
-    def _tell_verdict(self, verdict: int, path: bytes, zxid: int) -> None:
+    def _tell_verdict(self, verdict: int, path: bytes, zxid: int, acl: Acl) -> None:
         holders = self.data.get(path, {})
         for watcher, bits in holders.items():
             if bits & _AWAITS_VERDICT and watcher not in self.unswept:
                 holders[watcher] = bits & ~_AWAITS_VERDICT
                 if self.gate.permits(watcher.session, path, READ):
-                    watcher.notify(encode_event(VERDICT_EVENT + verdict, path, zxid))
+                    told = verdict if acl.permits(READ, watcher.session.identities) else UNDECIDED
+                    watcher.notify(encode_event(VERDICT_EVENT + told, path, zxid))
 
     def wake_caches(self) -> None:
         """Make each cache look at its hold, since new grants may have given it another lock."""

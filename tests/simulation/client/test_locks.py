@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from quorate import AclEntry, Permission
+from quorate import AclEntry, NoAuth, Permission
 from quorate.client.core import requests
 from support.virtual_time import in_virtual_time, until
 
@@ -125,3 +125,25 @@ async def test_a_member_that_has_become_unreadable_is_seen_to_leave(cluster, ann
     assert await changes.next(timeout_ms=1_000) == []
     await changes.close()
     await until(lambda: not cluster.tree().watches.recursive)
+
+
+@in_virtual_time()
+async def test_a_waiter_that_may_no_longer_read_the_lock_gets_no_grant(ann, bob):
+    """It raises when its turn comes."""
+    hold = await ann.lock("/l").acquire()
+    waiter = asyncio.create_task(bob.lock("/l").acquire())
+    await asyncio.sleep(0.1)
+    await ann.set_acl("/l", [AclEntry(Permission.DELETE, "world", "anyone")])
+    await hold.release()
+    with pytest.raises(NoAuth):
+        await waiter
+
+
+@in_virtual_time(groups=2)
+async def test_a_timeout_names_the_node_of_the_locks_group(cluster, client):
+    """Not the one that the client first connected to."""
+    await client.create("/app")
+    await client.place("/app", group=2)
+    await client.get("/app")
+    with cluster.cut(client), pytest.raises(TimeoutError, match=cluster.hosts(2)):
+        await client.lock("/app/l").acquire(timeout_ms=100)
