@@ -21,6 +21,10 @@ def blames_its_peers(patches):
     patches.put(engine, "_ON_EVENT", {**engine._ON_EVENT, WasBusy: lambda *_: None})
 
 
+def excuses_for_ever(patches):
+    patches.put(busy, "EXCUSED_TURNS", 1_000)
+
+
 class TimedTrio(Trio):
     """Node 1 leads."""
 
@@ -69,11 +73,16 @@ def test_the_leader_stays_whoever_is_busy():
         trio.run(300)
 
 
+@catches(excuses_for_ever)
 def test_nodes_that_are_always_busy_still_notice_silence():
-    """A part of each long turn counts."""
+    """Three long turns of each silence are excused, and no more."""
     trio = TimedTrio()
-    for _ in range(20):
-        trio.work([1, 2, 3], 500)
+    for _ in range(2):
+        trio.run(300)
+        for _ in range(3):
+            trio.work([1, 2, 3], 3_000)
+        assert trio.leaders() == [1, 1, 1]
+    trio.work([1, 2, 3], 3_000)
     assert trio.leaders() == [0, 0, 0]
 
 

@@ -3,13 +3,24 @@
 A busy node reads no messages and gets no ticks. So it sends *pulses*, lest its peers time it out,
 and afterwards does not count that time as their silence. A pulse is a heartbeat, or the answer to
 one, without a round or a commit index: it confirms no read and renews no lease.
+
+Between long turns the node does read. So a silence is no longer excused once it has lasted for
+``EXCUSED_TURNS`` of them, and for an election timeout after the first. For each silence,
+``state.excuses`` has the timer as it was left, the end of that first turn, and the number of turns.
 """
 
 from __future__ import annotations
 
+from typing import Final
+
 from quorate.consensus.engine import NO_LEADER, WasBusy
 from quorate.consensus.raft.messages import Heartbeat, HeartbeatReply, RaftMessage
 from quorate.consensus.raft.state import RaftState
+
+EXCUSED_TURNS: Final = 3
+"""A heartbeat falls due in one turn, leaves after the second, and is answered during the third."""
+
+_DISK: Final = -1
 
 
 def pulses(state: RaftState) -> list[tuple[int, RaftMessage]]:
@@ -27,11 +38,23 @@ def pulses(state: RaftState) -> list[tuple[int, RaftMessage]]:
 def on_was_busy(state: RaftState, event: WasBusy) -> None:
     """Put off the timers that would blame a peer or the disk for this node's own work."""
     leading, busy_ms = state.leading, event.duration_ms
+    earlier, state.excuses = state.excuses, {}
+
+    def excused_ms(who: int, heard_ms: int) -> int:
+        shifted_ms, since_ms, turns = earlier.get(who, (0, 0, 0))
+        if not turns or shifted_ms != heard_ms:  # a new silence
+            since_ms, turns = state.now_ms + busy_ms, 0
+        is_long = state.now_ms - since_ms >= state.settings.election_timeout_ms
+        shift_ms = 0 if is_long and turns >= EXCUSED_TURNS else busy_ms
+        state.excuses[who] = (heard_ms + shift_ms, since_ms, turns + 1)
+        return shift_ms
+
     if leading is not None:
         for node in leading.actives:
-            leading.actives[node] += busy_ms
-        index, since_ms = leading.transfer.durable_mark
-        leading.transfer.durable_mark = (index, since_ms + busy_ms)
+            leading.actives[node] += excused_ms(node, leading.actives[node])
+        index, mark_ms = leading.transfer.durable_mark
+        leading.transfer.durable_mark = (index, mark_ms + excused_ms(_DISK, mark_ms))
     elif state.leader != NO_LEADER and not state.timer.is_leader_gone:
-        state.timer.heard_leader_ms += busy_ms
-        state.timer.deadline_ms += busy_ms
+        delay_ms = excused_ms(state.leader, state.timer.heard_leader_ms)
+        state.timer.heard_leader_ms += delay_ms
+        state.timer.deadline_ms += delay_ms

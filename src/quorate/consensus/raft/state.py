@@ -103,6 +103,7 @@ class RaftState:
         self.draw = draw
         self.now_ms = now_ms
         self.is_stalled = False  # the last tick came after a long pause of this process
+        self.excuses: dict[int, tuple[int, int, int]] = {}  # see ``busy.py``
         self.unlinked: set[int] = set()  # peers whose connection has closed; see ``transfer.py``
         self.out = Effects()
         self.ignored: dict[str, int] = {}
