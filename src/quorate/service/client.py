@@ -18,6 +18,7 @@ write after everything that was committed when the read arrived.
 A write is admitted only while ``pending`` holds fewer than ``READS_AHEAD_MAX`` reads. They are
 answered before it is applied, even if the output buffer is full, so this limit bounds that buffer.
 Nor can they wait for a later turn then (``turn_budget.py``), so a costly read holds a write back.
+So does a failed login, whose answer closes the connection.
 
 A reconfiguration waits for a read barrier, then for the membership change (``wait_on``). It counts
 as two syncs, the second ending with its reply, so no later write of the client enters the log
@@ -74,8 +75,12 @@ _SYNC: Final = FrameKind.SYNC
 _RECONFIG: Final = FrameKind.RECONFIG
 _READ: Final = FrameKind.READ
 _AUTH: Final = FrameKind.AUTH
+_DENIED: Final = FrameKind.DENIED
+_WRITES: Final = FrameKind.WRITES
 _UNDECIDED: Final = FrameKind.UNDECIDED
 _MAY_HOLD: Final = INT.pack(OpCode.MAY_HOLD)
+_DEFERRABLE: Final = frozenset({FrameKind.READ, FrameKind.WATCH, FrameKind.RELAY})
+"""What may wait for a later turn. Other answers are cheap, and some affect the next requests."""
 LOGGED: Final = frozenset(
     {FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH, FrameKind.REFUSED, FrameKind.NO_SPACE}
 )
@@ -92,6 +97,9 @@ class RequestHandler(Protocol):
 
     def answer(self, client: Client, kind: FrameKind, frame: bytes) -> None:
         """Answer a request from local state."""
+
+    def waits_for_cap(self, client: Client) -> bool:
+        """Whether the client's held writes must be checked against the cap; if so, they will be."""
 
     def go_on(self, client: Client) -> None:
         """Spend a share of the turn's work on a client that has waited for it."""
@@ -264,6 +272,7 @@ class Client:
         for run in reversed(runs):
             self.outstanding_bytes += len(run[1])
             self.held.appendleft(run)
+        self._admit_held(handler, len(runs))
         self.advance(handler)
 
     @property
@@ -303,7 +312,7 @@ class Client:
 
     def advance(self, handler: RequestHandler) -> None:
         """Answer and admit the requests that are no longer blocked."""
-        pending, held = self.pending, self.held
+        pending = self.pending
         while pending:
             due, kind, frames, number = pending[0]
             if due is _APPLY:
@@ -311,7 +320,7 @@ class Client:
             if due is _ANSWER or due is _FRESH:  # inlined: many reads are released at once
                 if self.full or (due is _FRESH and self._barriers.is_waiting(number)):
                     break
-                if self._work.left <= 0 and self._puts_off(due, frames):
+                if self._work.left <= 0 and self._puts_off(due, kind, frames):
                     break
                 pending.popleft()
                 self.reads -= 1
@@ -321,8 +330,21 @@ class Client:
                 break
             else:
                 self._answer_head(handler)
+        if self.held:
+            self._admit_held(handler, 0)
+
+    def _admit_held(self, handler: RequestHandler, checked: int) -> None:
+        """Admit what can be; ``DataCap`` has just decided on the first ``checked`` requests."""
+        held = self.held
         while held:
             kind, frames = held[0]
+            if kind is _WRITES and checked <= 0:
+                if self.holds_writes():
+                    break
+                if handler.waits_for_cap(self):
+                    held[0] = (_UNDECIDED, frames)
+                    break
+            checked -= 1
             if not self._admit(kind, frames, handler):
                 break
             if held:  # an answer may have ended the connection and dropped everything
@@ -391,7 +413,7 @@ class Client:
             self.pending.append((Due.SYNC, kind, frames, token))
             self.syncs += 1 if kind is _SYNC else 2
             return True
-        if self.pending or self.full or self._work.left <= 0:
+        if self.pending or self.full or (self._work.left <= 0 and kind in _DEFERRABLE):
             if self.reads >= READS_AHEAD_MAX:
                 return False
             if not (self.pending or self.full):
@@ -403,24 +425,28 @@ class Client:
             handler.answer(self, kind, frames)
         return True
 
-    def _puts_off(self, due: Due, frame: bytes) -> bool:
+    def _puts_off(self, due: Due, kind: FrameKind, frame: bytes) -> bool:
         """The work is spent: wait for a later turn, unless the head of ``pending`` cannot.
 
         A contender asks about the znode that it has just created. Later it would have to list.
         """
-        if due is _ANSWER and frame[8:12] == _MAY_HOLD:
+        if kind not in _DEFERRABLE or (due is _ANSWER and frame[8:12] == _MAY_HOLD):
             return False
         self._budget.wait(self.number, self._budget.is_costly(frame))
         return True
+
+    def holds_writes(self) -> bool:
+        """Whether a write at the head of ``held`` would be refused admission."""
+        return self.session is None or self.syncs > 0 or self.has_too_much_to_read()
 
     def has_too_much_to_read(self) -> bool:
         """Whether the reads in ``pending`` could not all be answered just before a write."""
         if self.reads >= READS_AHEAD_MAX:
             return True
-        for due, _kind, frame, _token in reversed(self.pending):
+        for due, kind, frame, _token in reversed(self.pending):
             if due is _APPLY:  # which has looked at the earlier ones
                 break
-            if self._budget.is_costly(frame):
+            if kind is _AUTH or kind is _DENIED or self._budget.is_costly(frame):
                 return True
         return False
 

@@ -9,6 +9,9 @@ What those writes will add, and what objects have grown by since their audits, a
 overwrite adds nothing. A write that only guesses keep out waits, and is checked again at each tick.
 Later writes then wait behind it, so that those on their way come to an end.
 
+A write that its connection holds back, as behind a sync, is checked when it is released. It
+reserves no room meanwhile, since a client that does not read its replies could keep that for ever.
+
 In a group, a write also waits if only parked writes keep it out, or if it would be parked and there
 is no room for that (``parking_room.py``). That may last, so other clients' writes pass it.
 
@@ -35,7 +38,6 @@ from quorate.protocol.extensions import is_own_session
 from quorate.protocol.integers import int32_at
 from quorate.replication.log_state import LEVEL_WITH_REFUSALS
 from quorate.service.client import Client, RequestHandler
-from quorate.service.group_client import GroupClient
 from quorate.service.growth import Growth, growth_of, takes_hold
 from quorate.service.parking_room import ParkingRoom, is_commit_step
 from quorate.tree import unaudited
@@ -88,14 +90,18 @@ class DataCap:
         self._members = max(1, members)
         self.margin_factor = GROWTH_FACTOR * max(UNCHECKED_PARTS, members + 1)
 
+    def is_near(self, request_bytes: int) -> bool:
+        """Whether requests of this size, with the parked ones, could matter for what is left."""
+        left_bytes = self.bytes_max - self._state.size_bytes
+        return (request_bytes + self._state.parking.size_bytes) * self.margin_factor > left_bytes
+
     def take_in(
         self, client: Client, run: bytes, in_log_bytes: int, handler: RequestHandler
     ) -> None:
         """Hand a run of writes to its client's queue, split by whether they fit."""
         self._set_checks_all()
-        left_bytes = self.bytes_max - self._state.size_bytes
-        is_large = (client.outstanding_bytes + len(run)) * self.margin_factor > left_bytes
-        is_early = is_large and _is_behind_read(client)  # small ones are not worth a tick's delay
+        is_near = self.is_near(in_log_bytes + client.outstanding_bytes + len(run))
+        is_early = is_near and (bool(client.held) or client.holds_writes())
         if self._is_draining or client.number in self.waiting or is_early:
             self.waiting[client.number] = client
             client.take_in(FrameKind.UNDECIDED, run, handler)
@@ -122,7 +128,7 @@ class DataCap:
                 if self._state.withholds:
                     client.answer_pings(handler)
             held = client.held
-            while held and held[0][0] is FrameKind.UNDECIDED and not _is_behind_read(client):
+            while held and held[0][0] is FrameKind.UNDECIDED and not client.holds_writes():
                 run = held[0][1]
                 runs = self.split(run, client.session, may_log_in=self._may_log_in(client))
                 if runs[0][0] is FrameKind.UNDECIDED:
@@ -232,11 +238,6 @@ class DataCap:
         reserve_bytes = reserve_of(self.bytes_max, percent)
         expected_bytes = self._state.size_bytes + self._growth_bytes + parked_bytes + added_bytes
         return expected_bytes - self.bytes_max - reserve_bytes
-
-
-def _is_behind_read(client: Client) -> bool:
-    """A write that is held for a read at a lock is not on its way, so it would not be counted."""
-    return isinstance(client, GroupClient) and bool(client.awaited)
 
 
 def _flush(frames: list[bytes], runs: FrameList) -> int:

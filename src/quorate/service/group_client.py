@@ -145,7 +145,7 @@ class GroupClient(Client):
             due, kind, frames, token = self.pending[0]
             if due is Due.APPLY or self.full or self._barriers.is_waiting(token):
                 break
-            if self._work.left <= 0 and self._puts_off(due, frames):
+            if self._work.left <= 0 and self._puts_off(due, kind, frames):
                 return  # before the next check, or ``awaited`` would begin again in each turn
             if kind is _READ and self._waits.keeps_waiting(self, frames):
                 return
@@ -166,6 +166,10 @@ class GroupClient(Client):
     def _answer_head(self, handler: RequestHandler) -> None:
         self.awaited = []
         super()._answer_head(handler)
+
+    def holds_writes(self) -> bool:
+        """As a plain client, and also behind a read that may wait."""
+        return super().holds_writes() or (self.reads > 0 and self.has_read_that_may_wait())
 
     def has_read_that_may_wait(self) -> bool:
         """Whether a write must be held for one of the reads in ``pending``."""

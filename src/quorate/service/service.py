@@ -212,6 +212,13 @@ class ClientService(RequestHandler):
         ):
             self.connections.pause(client)
 
+    def waits_for_cap(self, client: Client) -> bool:
+        """Whether the client's held writes must be checked against the cap; if so, they will be."""
+        if not self.data_cap.is_near(self.submissions.in_log_bytes + client.outstanding_bytes):
+            return False
+        self.data_cap.waiting[client.number] = client
+        return True
+
     def submit(self, client: Client, kind: FrameKind, frames: bytes) -> bool:
         """Append a request to this turn's log payload; False if it must be answered instead."""
         session = client.session

@@ -20,6 +20,7 @@ from quorate.replication.member_caps import MemberCaps
 from quorate.service.controls import SetLimits
 from quorate.service.data_cap import DataCap
 from quorate.service.growth import growth_of
+from quorate.service.service import ClientService
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.capped_trio import CAP, FULL, Capped
@@ -39,6 +40,28 @@ def test_writes_on_their_way_count(is_one_chunk):
     errors = trio.send(*creates, is_one_chunk=is_one_chunk)
     assert 0.99 * CAP < trio.size <= 1.03 * CAP
     assert trio.health("writes_over_data_max") == [0, errors.count(FULL), 0]
+
+
+def _releases_unchecked(patches):
+    patches.put(ClientService, "waits_for_cap", lambda *_: False)
+
+
+@pytest.mark.parametrize("ahead", ["sync", "costly read"])
+@catches(_releases_unchecked)
+def test_held_writes_count(frames, ahead):
+    """Each is too small to be checked on arrival; together they are more than the cap."""
+    trio = Capped()
+    clients = trio.connect(120)
+    costly = frames.children(1, b"/" + b"x" * 2_500)
+    for server, connection in trio.clients.values():
+        server.client_received(connection, frames.get(1, b"/") * 5_000)  # spends the turn
+    for server, connection in clients:
+        server.client_received(connection, frames.sync(1) if ahead == "sync" else costly)
+        for xid in range(2, 8):
+            create = frames.create(xid, b"/%d-%d" % (connection, xid), bytes(1_400))
+            server.client_received(connection, create)
+    trio.pass_ms(1_000)
+    assert 0.98 * CAP < trio.size <= 1.03 * CAP
 
 
 def _takes_all_free_room(patches):

@@ -63,6 +63,18 @@ def test_nothing_that_needs_the_log_is_done(alone, frames):
     assert alone.service().statistics().writes_refused == 0  # that figure is about full disks
 
 
+def test_a_login_counts_at_once_in_a_spent_turn(make_cluster, frames):
+    """The read right behind it is not denied."""
+    cluster = make_cluster(read_only=True, required_schemes=("digest",))
+    cluster.service().availability.set_serving(True, cluster.now_ms)
+    lose_quorum(cluster)
+    client, _ = reader(cluster)
+    cluster.service().tree.state.work.left = 0
+    client.send(frames.ping() + frames.auth() + frames.get(1, b"/"))
+    cluster.run(3)
+    assert [reply.error for reply in client.replies()] == [0, 0, 0]
+
+
 def test_closing_is_answered(alone, frames):
     """And ends the connection."""
     client, _ = reader(alone)

@@ -96,6 +96,18 @@ def test_a_write_does_not_force_the_listing_ahead_of_it_into_its_turn(crowd, fra
     assert sum(turn.count(2) for turn in xids) == len(clients)
 
 
+@pytest.mark.parametrize("reads", [0, 1])
+def test_a_write_behind_a_failed_login_is_dropped_in_a_spent_turn(make_cluster, frames, reads):
+    """Also if the login's answer waits behind a read that was put off."""
+    cluster = make_cluster()
+    client = cluster.connected()
+    cluster.service().tree.state.work.left = 0
+    client.send(frames.get(1, b"/") * reads + frames.auth(b"nonesuch") + frames.create(2, b"/w"))
+    cluster.run(20)
+    assert client.closed
+    assert b"/w" not in cluster.service().tree.znodes
+
+
 def test_a_flood_of_small_requests_is_even_parsed_in_turns(crowd, frames):
     """Its senders are paused meanwhile, and a short chunk does not overtake a long one."""
     cluster, clients = crowd()
