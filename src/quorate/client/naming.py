@@ -34,8 +34,10 @@ def escape(text: str) -> str:
 
 def keyed(path: str, key: str | None) -> str:
     """The path of a lock: ``path`` itself, or with a key its child named ``escape(key)``."""
+    if key is None:
+        return path
     encode_path(path)
-    return path if key is None else join(path, escape(key))
+    return join(path, escape(key))
 
 
 def own_note(note: bytes | str | None = None) -> bytes:

@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 
 _Unfinished: TypeAlias = list[tuple[Lane, Exchange, Progress]]
 
-POLL_MS: Final = 10
-"""How often the client's thread checks whether calling threads still use the lent socket."""
+POLL_MS: Final = 20
+"""So long after the last reply to a calling thread, the client's thread reads the socket again."""
 
-FAST_POLL_MS: Final = 2
-"""Replaces ``POLL_MS`` while watch events are expected, since one may wait for two intervals."""
+FAST_POLL_MS: Final = 4
+"""Replaces ``POLL_MS`` while watch events are expected, since one may wait that long."""
 
 CONTENTION_PAUSE_MS: Final = 10
 """How long the socket is not lent after two calls have overlapped; batching serves them better."""
@@ -163,13 +163,13 @@ class ThreadDriver(Driver):
         thread, reads = self._thread, {link.read for link in lanes.values()}
         seen = {lane: lane.last for lane in lanes}
         expects_events = any(core.watching or core.participants for core in self.cores)
-        poll_seconds = (FAST_POLL_MS if expects_events else POLL_MS) / 1000
+        wait_ms = poll_ms = FAST_POLL_MS if expects_events else POLL_MS
         while True:
             in_use = [lane.wire.descriptor for lane in lanes if not lane.loop_polls]
-            ready = thread.wait(poll_seconds, in_use) if in_use else thread.wait()
+            ready = thread.wait(wait_ms / 1000, in_use) if in_use else thread.wait()
             if thread.has_work or not reads.issuperset(ready):
                 return ready
-            have_stopped = bool(in_use)
+            have_stopped, wait_ms = bool(in_use), poll_ms
             for lane, link in lanes.items():
                 last = lane.last
                 if last.claims or last is not seen[lane]:
@@ -178,6 +178,8 @@ class ThreadDriver(Driver):
                         return ready  # the calling thread has stalled during its round trip
                     lane.loop_polls = have_stopped = False
                     seen[lane] = last
+                    if current is None and (at := last.commits[0]):
+                        wait_ms = min(wait_ms, at.heard_ms + poll_ms - now_ms())
                 elif link.read in ready or ((at := last.commits[0]) and at.holds):
                     return ready
                 elif link.descriptor in in_use:
