@@ -10,6 +10,10 @@ nearly as many are queued or the driver's timer fires. If more delays time out t
 stops delaying, with exponential backoff. Irregular writers are thus delayed once in hundreds of
 writes. This module sees only byte counts, not clocks or clients.
 
+Locks change who comes back: a contender that must wait sends nothing, and one that is granted its
+lock sends the release. With that correction, a release shares an entry with the former holder's
+next create.
+
 Invariants:
     * large rounds never wait: they fill entries anyway, and benefit from pipelining
     * a batch waits at most until the round in flight commits, plus one timer period or a hold
@@ -30,6 +34,10 @@ CREDIT_MAX: Final = 16
 """Maximum number of consecutive timeouts tolerated after successful delays. Clients are sometimes
 late, and a timeout costs less than a successful delay saves.
 """
+
+RELEASE_BYTES_MIN: Final = 96
+CONTENDER_BYTES_MAX: Final = 256
+"""Guesses at a lock's delete and its create. Both err towards less delay."""
 
 PERIOD_BYTES: Final = 1 << 10
 PERIODS_MAX: Final = 8
@@ -66,6 +74,10 @@ class GroupCommitDelay:
         if not self._is_enabled or self._is_hurried:
             return True
         return is_round_over and queued_bytes * 8 >= self._expected_bytes * 7
+
+    def expect_holders(self, change: int) -> None:
+        """Correct the next round by the waiters that were granted a lock, less those that began."""
+        self._expected_bytes += change * (RELEASE_BYTES_MIN if change > 0 else CONTENDER_BYTES_MAX)
 
     def hold(self, queued_bytes: int) -> None:
         """Wait for a batch that belongs with those queued, until ``hurry`` or the timer."""

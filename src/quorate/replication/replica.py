@@ -236,6 +236,10 @@ class Replica(Replicated):
         """Propose what is submitted without the delay of group commit."""
         self._proposer.delay.hurry()
 
+    def expect_holders(self, change: int) -> None:
+        """Tell group commit by how many the clients that wait for a lock have become fewer."""
+        self._proposer.delay.expect_holders(change)
+
     def set_onlookers(self, nodes: list[int]) -> None:
         """Name the followers that need no message just to learn of a commit."""
         if self._is_raft:

@@ -564,6 +564,8 @@ class CoordinationServer:
             self._withhold(turn)
         elif connections.has_output:
             turn.writes = connections.take_writes()
+            if service.watches.unblocked:
+                self._expect_holders(turn)
             if connections.has_connection_changes:
                 turn.closings = connections.take_closings()
                 turn.pauses = connections.take_pauses()
@@ -575,6 +577,12 @@ class CoordinationServer:
             turn.again = True
             turn.is_spent = connections.budget.was_spent
         return turn
+
+    def _expect_holders(self, turn: ServerTurn) -> None:
+        watches = self.service.watches
+        self.replica.expect_holders(watches.unblocked)
+        watches.unblocked = 0
+        turn.again |= not self.replica.is_quiet()
 
     def _plan_work(self, turn: ServerTurn) -> None:
         replica, schedule = self.replica, self.service.schedule

@@ -111,6 +111,7 @@ class ClientWatches(Watches):
         self.children: Table = {}
         self.recursive: Table = {}
         self.queues: dict[bytes, LockQueue] = {}
+        self.unblocked = 0  # verdicts sent less verdicts awaited, until group commit is told
         self._held: dict[Watcher, dict[tuple[Kind, bytes], int]] = {}  # value: withheld event
         self._withheld_from: dict[Watcher, None] = {}
         self._leaving: dict[Watcher, None] = {}  # to be closed, or closed and not swept yet
@@ -167,6 +168,7 @@ class ClientWatches(Watches):
     def await_verdict(self, path: bytes, watcher: Watcher) -> None:
         if self.holds(Kind.DATA, path, watcher):  # unless a limit has refused it
             self.data[path][watcher] |= _AWAITS_VERDICT
+            self.unblocked -= 1
 
     def arm(self, kind: Kind, path: bytes, watcher: Watcher) -> None:
         """Set a watch; it is independent of other kinds on the same path."""
@@ -336,6 +338,7 @@ class ClientWatches(Watches):
         for watcher, bits in holders.items():
             if bits & _AWAITS_VERDICT and watcher not in self.unswept:
                 holders[watcher] = bits & ~_AWAITS_VERDICT
+                self.unblocked += 1
                 if self.gate.permits(watcher.session, path, READ):
                     told = verdict if acl.permits(READ, watcher.session.identities) else UNDECIDED
                     watcher.notify(encode_event(VERDICT_EVENT + told, path, zxid))

@@ -139,3 +139,14 @@ def test_a_hold_ends_after_a_few_periods_and_is_not_repeated(
         delay.hold(queued_bytes)
         assert not delay.is_held
         delay.proposed(queued_bytes)
+
+
+def test_a_release_shares_an_entry_with_the_former_holders_next_create() -> None:
+    """The leader waits for the holder that it has woken, and not for a contender that it blocks."""
+    gathering, create, delete = GroupCommitDelay(), 150, 130
+    for _ in range(ROUNDS_MIN):
+        play_round(gathering, [delete])
+    gathering.expect_holders(1)
+    assert play_round(gathering, [create, delete]) == [create + delete]
+    gathering.expect_holders(-1)
+    assert gathering.is_enough(delete, is_round_over=True)
