@@ -39,6 +39,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, ExitStack, suppress
 from contextvars import ContextVar
 from functools import partial
+from operator import attrgetter
 from types import FrameType
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
@@ -52,6 +53,7 @@ JOB_CONTENDER: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run
 
 _GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _OWN_MODULES: Final = (__name__, "recipes.blocks", "client.statements")
+_IS_OPEN: Final = attrgetter("function")
 _POOLS: Final = ("concurrent.futures.thread", "multiprocessing.pool")
 _ENTERED: Final[ContextVar[tuple[_Block[Any], ...]]] = ContextVar("quorate_blocks", default=())
 _MUTEX: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
@@ -129,7 +131,7 @@ class Pairing(Generic[T]):
             with _MUTEX[0]:
                 self._open[block] = None
                 self._by_key.update(dict.fromkeys(block.keys, block))
-            _ENTERED.set((*(each for each in _ENTERED.get() if each.function), block))
+            _ENTERED.set((*filter(_IS_OPEN, _ENTERED.get()), block))
         except BaseException:  # from a signal handler
             with _MUTEX[0]:
                 self._forget(block)
@@ -155,14 +157,15 @@ class Pairing(Generic[T]):
     def _decide(self, block: _Block[T] | None) -> tuple[int, Exit[T]]:
         """Compute an exit from ``block`` (None: no match), and the new count of unmatched exits."""
         unmatched = self._unmatched
+        if block is not None and not unmatched:
+            return 0, Exit([block.value], [block.value], [block])
         ended = possible = [block] if block else []
-        if block is None or unmatched:
-            pid = os.getpid()  # blocks that a fork has copied may never exit in the child
-            others = [each for each in self._open if each.pid == pid and each is not block]
-            possible = possible or others
-            unmatched += block is None
-            if unmatched >= len(others):
-                ended, unmatched = ended + others, 0
+        pid = os.getpid()  # blocks that a fork has copied may never exit in the child
+        others = [each for each in self._open if each.pid == pid and each is not block]
+        possible = possible or others
+        unmatched += block is None
+        if unmatched >= len(others):
+            ended, unmatched = ended + others, 0
         values = [each.value for each in possible], [each.value for each in ended]
         return unmatched, Exit(*values, ended)
 
@@ -172,7 +175,7 @@ class Pairing(Generic[T]):
             self._forget_those_over()
         if not self._open:
             return None
-        own = [each for each in _ENTERED.get() if each in self._open and each.caller == caller]
+        own = [it for it in filter(self._open.__contains__, _ENTERED.get()) if it.caller == caller]
         entered = {each.function: each for each in own}
         for each in _stack():
             if block := self._by_key.get(_exit_stack(each) or each) or entered.get(each):

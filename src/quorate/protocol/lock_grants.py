@@ -23,6 +23,8 @@ GRANTED: Final = 2
 
 VERDICT_EVENT: Final = 0x7180
 
+_new: Final = tuple.__new__  # in half the time of the constructor
+
 
 class Ruling(NamedTuple):
     """A node's verdict on the contender with this name."""
@@ -42,4 +44,4 @@ def encode_ruling(verdict: int, name: bytes) -> bytes:
 def parse_ruling(frame: bytes, at: int) -> Ruling:
     """Read the body of the reply that begins at ``at``."""
     reader = Reader(frame, at)
-    return Ruling(reader.int32(), reader.string().decode())
+    return _new(Ruling, (reader.int32(), reader.string().decode()))

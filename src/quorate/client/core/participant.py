@@ -61,6 +61,9 @@ class Stage(Enum):
     OUT = "out"
 
 
+_LEAVING: Final = Stage.LEAVING  # looking up a member of an enum costs as much as a call
+
+
 class Scheduler(Protocol):
     """What a participant may ask for besides requests. ``Participants`` documents the members."""
 
@@ -255,7 +258,7 @@ class Participant(ABC):
     def _is_present(self) -> bool:
         """Whether the participant is not leaving, and the current session owns its znode."""
         owner = self._owner
-        return self.stage is not Stage.LEAVING and owner in (self.core.session.id, ADOPTED)
+        return self.stage is not _LEAVING and owner in (self.core.session.id, ADOPTED)
 
     @property
     def _has_znode(self) -> bool:
@@ -285,7 +288,7 @@ class Participant(ABC):
 
     def _create(self) -> Steps[None]:
         rounds = 0
-        while not self._name and self.stage is not Stage.LEAVING:
+        while not self._name and self.stage is not _LEAVING:
             self._prefix = self._new_prefix()
             self._creation = [self._creation_of(self._prefix)]
             if (read := self._read_behind_create()) is not None:

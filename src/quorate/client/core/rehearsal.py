@@ -17,12 +17,11 @@ from __future__ import annotations
 from typing import Any, Final, cast
 
 from quorate.client.core.contender import Changes, ContenderCore
-from quorate.client.core.one_shot_watches import OneShotWatches
-from quorate.client.core.participant import Participant, Scheduler
+from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Position, Shortcut
 from quorate.protocol.jute import INT, encode_buffer
-from quorate.protocol.lock_grants import GRANTED, VERDICT_EVENT
+from quorate.protocol.lock_grants import GRANTED, VERDICT_EVENT, Ruling
 from quorate.protocol.zookeeper import EVENT_STATE, EventType, Xid, encode_request
 
 _DELETED: Final = int(EventType.DELETED)
@@ -32,15 +31,20 @@ _EVENT_BYTES: Final = INT.size + EVENT_STATE.size
 
 
 class _Backstage:
-    """As much of a ``Scheduler`` as an understudy needs. Nobody hears of its changes."""
+    """As much of a ``Scheduler`` and its watches as an understudy needs: nobody hears of it."""
 
-    def __init__(self, one_shots: OneShotWatches) -> None:
-        self.one_shots = one_shots
+    @property
+    def one_shots(self) -> _Backstage:
+        return self
+
+    def add(self, _wire_path: bytes, _watcher: Participant, _name: str) -> None:
+        pass
 
     def report(self, _participant: Participant) -> None:
         pass
 
-    wake = report
+    def wake(self, _participant: Participant) -> None:
+        pass
 
 
 def may_rehearse(shortcut: Shortcut, contender: ContenderCore, now_ms: int) -> bool:
@@ -65,12 +69,10 @@ class Rehearsal:
         core = shortcut.core
         contender.attach(core, core.participants)
         self._understudy = contender.understudy()
-        self._one_shots = OneShotWatches(core, core.watching, _withhold)
-        self._understudy.attach(
-            core.copy_at(now_ms), cast("Scheduler", _Backstage(self._one_shots))
-        )
+        self._understudy.attach(core.copy_at(now_ms), cast("Any", _Backstage()))
         self._steps = self._understudy.first_attempt()
-        self._asked = create, question = cast("list[Request[Any]]", next(self._steps))
+        self._asked = cast("list[Request[Any]]", next(self._steps))
+        create, question = self._asked
         create.sent_ms = now_ms
         self.data = shortcut.encode_write(at, create)
         if self.data:
@@ -92,7 +94,7 @@ class Rehearsal:
         path = understudy.wire_path
         if size := _size_of_event(data[self._read_bytes :], _GRANT_EVENT, path):
             self._read_bytes += size
-            self._one_shots.on_event(_GRANT_EVENT, path)
+            understudy.on_ruling(Ruling(GRANTED, understudy.path.rpartition("/")[2]))
             self._sleeps_after(None)
         return False
 
@@ -157,7 +159,3 @@ def _size_of_event(data: bytes, event_type: int, wire_path: bytes) -> int:
         return 0
     xid, _, _, found_type, _ = EVENT_STATE.unpack_from(data, 4)
     return size if xid == _EVENT_XID and found_type == event_type else 0
-
-
-def _withhold(_request: Request[Any], _now_ms: int) -> None:
-    pass

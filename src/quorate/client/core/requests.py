@@ -19,7 +19,7 @@ from struct import Struct
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from quorate.client.errors import BadVersion, Unsupported, error_of, where_of
-from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode, inherits
+from quorate.client.values import CREATOR_ACL, OPEN_ACL, Acl, AclEntry, Stat, Znode, inherits
 from quorate.errors import QuorateError, RemoteProtocolError, UsageError
 from quorate.objects.wire import INACTIVE
 from quorate.protocol import zookeeper_client as wire
@@ -61,6 +61,7 @@ _TTL: Final = 5
 _FLAGS: Final[tuple[object, ...]] = (False, True, None)
 _NO_WATCH: Final = b"\0"
 _ANY_VERSION: Final = INT.pack(ANY_VERSION)
+_CREATOR_ACL_WIRE: Final = wire.encode_acl((int(Permission.ALL), "auth", ""))
 _BODY_AT: Final = REPLY_HEADER.size
 _STAT_BYTES: Final = STAT.size
 _REFUSED_PART: Final = INT.pack(-1)
@@ -130,6 +131,7 @@ _SET_DATA: Final = int(OpCode.SET_DATA)
 _CREATE: Final = int(OpCode.CREATE)
 _CREATE2: Final = int(OpCode.CREATE2)
 _SET_ACL: Final = int(OpCode.SET_ACL)
+_DELETE: Final = int(OpCode.DELETE)
 _EXISTS: Final = int(OpCode.EXISTS)
 _GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
 _MAY_HOLD: Final = int(OpCode.MAY_HOLD)
@@ -531,7 +533,7 @@ def create_part(
 
 def with_path(blank: wire.Part, wire_path: bytes) -> wire.Part:
     """Insert ``wire_path`` into a create that was encoded with an empty path."""
-    return wire.Part(blank.opcode, encode_buffer(wire_path) + blank.body[4:])
+    return _new(wire.Part, (blank.opcode, encode_buffer(wire_path) + blank.body[4:]))
 
 
 def recipe_path_part(wire_path: bytes, acl: Sequence[AclEntry], data: bytes = b"") -> wire.Part:
@@ -565,8 +567,8 @@ def delete(wire_path: bytes, path: str, version: object) -> Request[None]:
     """Delete a znode without children."""
     if wire_path == b"/":
         raise UsageError("/ cannot be deleted: it is the root of the tree")
-    part = wire.delete(wire_path, expected_version(version))
-    return Request("delete", path, part, _nothing, Kind.WRITE, (Clue.SAME_ZNODE, wire_path))
+    body = encode_buffer(wire_path) + _pack_int(expected_version(version))
+    return Request("delete", path, (_DELETE, body), _nothing, _WRITE, (Clue.SAME_ZNODE, wire_path))
 
 
 def set_acl(wire_path: bytes, path: str, acl: Sequence[AclEntry], version: object) -> Request[Stat]:
@@ -610,6 +612,8 @@ def encode_acl(acl: Sequence[Any]) -> bytes:
     """Encode an access control list; raises ``UsageError`` for an invalid or inherited one."""
     if acl is OPEN_ACL:
         return wire.OPEN_ACL_WIRE
+    if acl is CREATOR_ACL:
+        return _CREATOR_ACL_WIRE
     if inherits(acl):
         raise UsageError(
             "PARENT_ACL works in the client's create, ensure, set_acl, update, counter and cache; "
