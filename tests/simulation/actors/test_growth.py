@@ -4,14 +4,16 @@ import asyncio
 import gc
 import weakref
 from dataclasses import dataclass
+from datetime import timedelta
 
 import pytest
 
 import quorate
 from process.actors.stage import stage, until
+from quorate.actors.core.activation import Activation
 from quorate.actors.core.executor import Executor
 from quorate.actors.core.record import ANSWER_KEEP_MS
-from quorate.actors.core.wakeups import WakeupSchedule
+from quorate.actors.core.wakeups import WAKING_MAX, WakeupSchedule
 from quorate.client.core.actors.link import Link
 from simulation.actors.stage import staged
 from simulation.actors.test_records import Courier, Wallet, is_gone
@@ -50,6 +52,30 @@ async def test_the_record_of_an_actor_without_fields_goes_after_its_worker_has_d
     on.skip(worker, ANSWER_KEEP_MS)
     await asyncio.sleep(0.1)
     assert await is_gone(on, "c", Courier)
+
+
+@dataclass
+class Ringer:
+    async def carry(self) -> None:
+        await quorate.actor("a", Wallet).put(1)
+
+    async def wind(self) -> None:
+        quorate.remind(self.carry, at=quorate.this_call().date + timedelta(seconds=1))
+
+
+@staged
+async def test_a_due_reminder_does_not_wait_for_the_records_that_a_worker_has_left(on, monkeypatch):
+    on.partitions, woken, wake = 1, [], Activation.wake
+    worker = await on.worker(Wallet, Ringer)
+    for number in range(2 * WAKING_MAX):
+        await on.client.actor(str(number), Ringer).carry()
+    await on.client.actor("due", Ringer).wind()
+    worker.abort()
+    await asyncio.sleep(2)
+    monkeypatch.setattr(Activation, "wake", lambda it: (woken.append(it.actor.key), wake(it)))
+    await on.worker(Wallet, Ringer)
+    await until(lambda: len(woken) > 2 * WAKING_MAX)
+    assert woken[0] == "due"
 
 
 def keeps_cycles(patches):

@@ -66,6 +66,7 @@ class WakeupSchedule:
         self._pauses: dict[str, dict[str, tuple[int, int]]] = {}  # length and end, by key and job
         self._dates: list[tuple[int, str]] = []  # a heap of dates with keys; some are obsolete
         self._due: OrderedDict[str, None] = OrderedDict()
+        self._stored: OrderedDict[str, None] = OrderedDict()  # woken only while no work is due
         self._stop_timer: Stop | None = None
 
     def read(self) -> Steps[None]:
@@ -94,7 +95,7 @@ class WakeupSchedule:
         (names,) = yield from self._store.send_retrying(lambda: [requests.children(*at)])
         for key in map(layout.key_of, names if isinstance(names, list) else ()):
             if key is not None and key not in self.alarms:
-                self._due[key] = None
+                self._stored[key] = None
 
     def follow(self) -> Steps[None]:
         """Watch the partition's inbox for ever, and wake the receiver of each new message."""
@@ -237,7 +238,7 @@ class WakeupSchedule:
     @property
     def has_due(self) -> bool:
         """Whether an inactive actor has work due, and still waits to be activated."""
-        return bool(self._due)
+        return bool(self._due or self._stored)
 
     def wake_due(self) -> None:
         """Wake the actors that have work due, activating at most ``WAKING_MAX`` at a time."""
@@ -251,8 +252,8 @@ class WakeupSchedule:
             due_ms, key = heappop(self._dates)
             if self.alarms.get(key) == due_ms or key in self._pauses:
                 self._wake(key)
-        while self._due:
-            key = next(iter(self._due))
+        while keys := self._due or self._stored:
+            key = next(iter(keys))
             if key not in self._active:
                 if len(self._waking) >= WAKING_MAX:
                     break
@@ -260,7 +261,7 @@ class WakeupSchedule:
                     self._set_timer(10)
                     return
                 self._waking[key] = None
-            del self._due[key]
+            del keys[key]
             self._wake_actor(key)
         self._set_timer()
 
