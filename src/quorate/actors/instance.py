@@ -319,12 +319,13 @@ class Instance:
         self, running: Running, begin: Callable[[], Any]
     ) -> tuple[Any, BaseException | None]:
         """Run a method; return its result and its error, so ``sys.exit()`` cannot end the loop."""
-        value, caught, run, running.task = None, None, running.run, current_task()
+        loop = self._kind.loop  # Python 3.11 makes a system call to look it up
+        value, caught, run, running.task = None, None, running.run, current_task(loop)
         if run.yields_to_joined_call():
             return None, CancelledError()
         if self._watch is not None and self._watch.run is run:  # others have run since ``prepare``
             self._watch.begin(is_clean=self.prepare(self._live.state, run) or bool(self._spoilt))
-        threads = ExecutorCalls() if run.is_command else None
+        threads = ExecutorCalls(loop) if run.is_command else None
         try:
             value = await begin()
         except (KeyboardInterrupt, GeneratorExit):

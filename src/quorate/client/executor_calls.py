@@ -52,10 +52,10 @@ _WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
 class ExecutorCalls:
     """Records the executor calls of the current task, and of tasks it starts, until ``end``."""
 
-    def __init__(self) -> None:
+    def __init__(self, running: asyncio.AbstractEventLoop | None = None) -> None:
         self.is_open = True
         self._calls: dict[Future[Any], Callable[[], bool]] = {}  # the arguments of ``add``
-        self._loop = asyncio.get_running_loop()
+        self._loop = running or asyncio.get_running_loop()
         loop: Any = self._loop
         if loop not in _WRAPPED:
             _WRAPPED.add(loop)

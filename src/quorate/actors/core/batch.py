@@ -241,7 +241,7 @@ class Batch:
         while record.is_writing:  # a query stores the defaults
             yield self._store.sleep(1)
         if record.is_dirty and not record.is_foreign:
-            change = record.change(self._wakeups.alarms, self._host.date_ms())
+            change = record.change(self._wakeups.alarms, self._host.date_ms)
         others = list(run.changes.values()) if run is not None else []
         self._changes = [change, *others] if change is not None else others
         parts = self._operations()

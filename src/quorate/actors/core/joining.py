@@ -273,7 +273,7 @@ class JoinedCalls:
     def wait_for_readers(self, *, is_urgent: bool) -> Steps[None]:
         """Wait for a call or the end of a transaction, but not for long if other work waits."""
         self.search_while_queued()
-        yield partial(self._sleep, span_ms=POLL_MS if is_urgent else 10 * POLL_MS)
+        yield partial(self._sleep, self._host.now_ms(), POLL_MS if is_urgent else 10 * POLL_MS)
         yield from self.shares.expire()
 
     def wake(self) -> None:
@@ -294,7 +294,7 @@ class JoinedCalls:
             self._runs.append(run)
             wants_exit |= run.wants_exit and outcome.state is not None
             if not event.is_query and not event.is_answered:
-                change = record.change(self._wakeups.alarms, self._host.date_ms())
+                change = record.change(self._wakeups.alarms, self._host.date_ms)
                 change.hold, change.joining, change.step = self._hold.name, joining, len(self._runs)
             event.send(reply_of(run, outcome, change))
             self._executor.forget_command()
@@ -318,27 +318,28 @@ class JoinedCalls:
         """Wait for the transaction's next call or its outcome; UNKNOWN if its caller is gone."""
         since_ms = polled_ms = self._host.now_ms()
         while self._ending is None:
+            now_ms = self._host.now_ms()
             for job, waiting in self.queue.items():
                 if self.has_joined(job.joint):
                     self.is_blocked = bool(self._executor.left_by)
                     if not self.is_blocked:
                         return job
                     # A higher fence would undo the transaction, which would then do the same again.
-                    if self._host.now_ms() - waiting.since_ms >= THREADS_MS:
+                    if now_ms - waiting.since_ms >= THREADS_MS:
                         del self.queue[job]
                         job.fail(self._executor.describe_leftovers("this call cannot begin"))
                     break
-            if (left_ms := polled_ms + POLL_MS - self._host.now_ms()) > 0:
-                yield partial(self._sleep, span_ms=left_ms)
+            if (left_ms := polled_ms + POLL_MS - now_ms) > 0:
+                yield partial(self._sleep, now_ms, left_ms)
             elif (yield from is_lost(self._hold, last, since_ms)):
                 break
             else:
                 polled_ms = self._host.now_ms()
         return Ending.UNKNOWN if self._ending is None else self._ending
 
-    def _sleep(self, resume: Callable[[], None], span_ms: int) -> None:
+    def _sleep(self, now_ms: int, span_ms: int, resume: Callable[[], None]) -> None:
         """Wait for news, or at most ``span_ms``. A busy actor's transactions share one timer."""
-        self._resume, due_ms = resume, self._host.now_ms() + span_ms
+        self._resume, due_ms = resume, now_ms + span_ms
         if not 0 < self._alarm_ms <= due_ms:
             self._alarm_ms = due_ms
             self._host.later(span_ms, partial(self._on_alarm, due_ms))

@@ -90,7 +90,8 @@ class SuspendedRuns:
 
     def add(self, run: MethodRun) -> None:
         """List a run, which removes itself when it ends."""
-        self.runs[run] = self._host.now_ms() + self._timeout_ms
+        run.began_ms = self._host.now_ms()
+        self.runs[run] = run.began_ms + self._timeout_ms
         if not self._has_timer:
             self._has_timer = True
             self._host.later(self._timeout_ms, self._expire)
@@ -112,6 +113,7 @@ class MethodRun:
 
     Attributes:
         joint: the transaction of several actors that the run has begun or joined, if any.
+        began_ms: set by ``SuspendedRuns``; 0 if the method does not suspend.
         sends: the messages to send.
         reminders: the reminders that the method has set, by name; None for a removed one.
         changes: what each actor that has joined the transaction would write.
@@ -147,7 +149,7 @@ class MethodRun:
     ) -> None:
         self.actor, self.job, self.is_command = actor, job, waiters is not None and not job.is_query
         self.host, self.caller, self.fence = hold.host, hold.caller, hold.lock.fence
-        self.began_ms, self.joint, self.on_bug = self.host.now_ms(), job.joint, hold.on_error
+        self.began_ms, self.joint, self.on_bug = 0, job.joint, hold.on_error
         self._hold, self._suspended, self._waiters = hold, suspended, waiters
         self._old_reminders, self.doom, self._sent_bytes = old_reminders or {}, b"", 0
         self.is_conflict = self.has_leaked_tasks = self.has_yielded = self.is_over = False

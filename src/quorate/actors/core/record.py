@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
@@ -186,11 +186,11 @@ class CachedRecord:
         """What a save must check if it has only read this actor, under the lock ``hold``."""
         return Change(self.actor, self.version, b"", (0, 0), [], hold)
 
-    def change(self, alarms: Mapping[str, int], date_ms: int) -> Change:
+    def change(self, alarms: Mapping[str, int], date_ms: Callable[[], int]) -> Change:
         """What a save must write, given the stored ``alarms``. Drops old or excess answers."""
         record = self.content
         if record.answers:
-            self._drop_old_answers(date_ms)
+            self._drop_old_answers(date_ms())
         assert not self.is_foreign, "data that is no record is never overwritten"
         dates = (alarms.get(self.actor.key, 0), self.alarm_ms)
         return Change(self.actor, self.version, records.encode(record), dates, list(self.outbox))
