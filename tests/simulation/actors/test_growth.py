@@ -65,6 +65,7 @@ class Ringer:
 
 @staged
 async def test_a_due_reminder_does_not_wait_for_the_records_that_a_worker_has_left(on, monkeypatch):
+    """Those actors are loaded only to remove their records, which is not urgent."""
     on.partitions, woken, wake = 1, [], Activation.wake
     worker = await on.worker(Wallet, Ringer)
     for number in range(2 * WAKING_MAX):
