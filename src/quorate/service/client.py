@@ -99,7 +99,7 @@ class RequestHandler(Protocol):
         """Answer a request from local state."""
 
     def waits_for_cap(self, client: Client) -> bool:
-        """Whether the client's held writes must be checked against the cap; if so, they will be."""
+        """Whether the client's next held run must be checked against the cap; if so, it will be."""
 
     def go_on(self, client: Client) -> None:
         """Spend a share of the turn's work on a client that has waited for it."""

@@ -100,7 +100,7 @@ class DataCap:
     ) -> None:
         """Hand a run of writes to its client's queue, split by whether they fit."""
         self._set_checks_all()
-        is_near = self.is_near(in_log_bytes + client.outstanding_bytes + len(run))
+        is_near = self.is_near(in_log_bytes + len(run))
         is_early = is_near and (bool(client.held) or client.holds_writes())
         if self._is_draining or client.number in self.waiting or is_early:
             self.waiting[client.number] = client

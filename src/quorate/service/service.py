@@ -213,8 +213,8 @@ class ClientService(RequestHandler):
             self.connections.pause(client)
 
     def waits_for_cap(self, client: Client) -> bool:
-        """Whether the client's held writes must be checked against the cap; if so, they will be."""
-        if not self.data_cap.is_near(self.submissions.in_log_bytes + client.outstanding_bytes):
+        """Whether the client's next held run must be checked against the cap; if so, it will be."""
+        if not self.data_cap.is_near(self.submissions.in_log_bytes + len(client.held[0][1])):
             return False
         self.data_cap.waiting[client.number] = client
         return True
