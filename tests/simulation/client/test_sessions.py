@@ -7,6 +7,8 @@ import pytest
 
 import quorate
 from quorate import AuthFailed
+from quorate.replication.log_state import LEVEL_MAX
+from quorate.service.controls import SetLimits
 from support.virtual_time import in_virtual_time, until
 
 
@@ -139,3 +141,37 @@ async def test_a_node_that_dies_while_the_loop_is_blocked_costs_no_hold(cluster,
     assert hold.is_sure
     await ann.create("/after")
     assert hold.sure_for_ms > 500
+
+
+@in_virtual_time()
+async def test_a_plain_watch_after_a_recursive_one_misses_no_child(ann, bob):
+    """Its first event is no duplicate of what the client derived for the closed watch."""
+    await ann.create("/m")
+    for name, recursive in (("/m/a", True), ("/m/b", False)):
+        async with bob.watch("/m", recursive=recursive) as watch:
+            await ann.create(name)
+            assert (await watch.next(timeout_ms=1_000)).path == (name if recursive else "/m")
+        await asyncio.sleep(1)
+
+
+@in_virtual_time(watches_per_connection_max=4)
+async def test_a_client_restores_no_more_watches_than_it_had(cluster, client):
+    """Or a node's limit would keep it from ever connecting again."""
+    kinds = [(f"/p{n}", recursive) for n in range(3) for recursive in (True, False)]
+    _kept = [await client.watch(path, recursive=recursive).open() for path, recursive in kinds]
+    cluster.disconnect(client)
+    await asyncio.sleep(1)
+    await client.create("/x", timeout_ms=1_000)
+    assert len(cluster.tree().watches) == 3
+
+
+@in_virtual_time(nodes=3)
+async def test_writes_behind_syncs_wait_for_no_tick_far_below_the_cap(cluster, client):
+    """A long backlog does not count as near the cap, since each write is checked at its turn."""
+    for node in cluster.nodes():
+        node.core.control(SetLimits(LEVEL_MAX, 4 << 20))
+    await asyncio.sleep(1)
+    await client.create("/a")
+    pairs = [(client.sync(), client.set("/a", bytes(10_000))) for _ in range(50)]
+    async with asyncio.timeout(0.25):
+        await asyncio.gather(*[call for pair in pairs for call in pair])

@@ -133,7 +133,8 @@ class Watching:
 
     def __init__(self) -> None:
         self._by_path: dict[bytes, list[WatchInbox]] = {}
-        self._recursive: dict[bytes, None] = {}  # paths whose watch on the wire is recursive
+        # The paths whose watch on the wire is recursive; True if a plain one was set before that.
+        self._recursive: dict[bytes, bool] = {}
         self._derived = b""  # the path whose CHILDREN event was derived from the previous event
         self.woken: list[Inbox[Any]] = []
 
@@ -153,7 +154,7 @@ class Watching:
         if inbox not in inboxes:
             inboxes.append(inbox)
         if inbox.recursive:
-            self._recursive[inbox.wire_path] = None
+            self._recursive.setdefault(inbox.wire_path, len(inboxes) > 1)
         return inbox.wire_path in self._recursive
 
     def remove(self, inbox: WatchInbox) -> bool:
@@ -167,6 +168,8 @@ class Watching:
             return False
         del self._by_path[inbox.wire_path]
         self._recursive.pop(inbox.wire_path, None)
+        if self._derived == inbox.wire_path:
+            self._derived = b""
         return True
 
     def on_event(self, event_type: int, path: bytes, zxid: int) -> None:
@@ -220,6 +223,7 @@ class Watching:
         The service replays no events of persistent watches. So an inbox gets ``MISSED`` unless its
         probe shows no change after ``since_zxid``, the last zxid seen on the old connection.
         """
+        self._derived = b""
         for body in self.encode_watches(since_zxid):
             yield internal(set_watches(body))
         for inbox in list(self):
@@ -250,13 +254,13 @@ class Watching:
         persistent: list[bytes] = []
         recursive: list[bytes] = []
         size = 0
-        for path, inboxes in self._by_path.items():
+        for path in self._by_path:
             if size + len(path) > SET_WATCHES_BYTES_MAX:
                 yield _set_watches(relative_zxid, persistent, recursive)
                 persistent, recursive, size = [], [], 0
             (recursive if path in self._recursive else persistent).append(path)
             size += 4 + len(path)
-            if path in self._recursive and not all(each.recursive for each in inboxes):
+            if self._recursive.get(path):
                 persistent.append(path)  # it also reports children that the client may not read
                 size += 4 + len(path)
         if persistent or recursive:

@@ -49,7 +49,7 @@ class Members:
         return [member.note for member in members]
 
     def changes(self) -> Changes[list[bytes]]:
-        """Iterate over the list that ``get`` returns: now, and after every change."""
+        """Iterate over the list that ``get`` returns: now, and when members join or leave."""
         follower = _Follower(self._client, self._engine, self.path, self._root)
         return _MemberChanges(self._engine, self._client.watch(self.path), follower)
 
