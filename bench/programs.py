@@ -184,6 +184,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--seconds", type=positive(float), default=1.0, help="of each turn (default: 1)")
     add("--keys", type=positive(int), default=1, help="chosen at random (default: 1)")
     add("--quick", action="store_true", help="only the rows of the README")
+    add("--no-groups", action="store_true", help="without the two groups, whose idle nodes disturb")
     parser.set_defaults(rotations=5)
     args = parser.parse_args()
     args.rows = [(w, load) for w in args.work for load in WORKS[w][1] if load in args.loads]
@@ -214,6 +215,8 @@ def main() -> None:
     results = begin(args, "programs", keys=args.keys, seconds_each=args.seconds)
     results.head["versions"] |= versions
     libraries = [name for name, library in LIBRARIES.items() if library.system in args.systems]
+    if args.no_groups:
+        libraries = [name for name in libraries if name != "quorate, 2 groups"]
     plan = [
         (work, load, *turn)
         for work, load in args.rows
