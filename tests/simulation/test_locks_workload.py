@@ -413,3 +413,8 @@ def test_seeds_with_rare_coincidences(seed):
     """No property is violated, and locks are granted."""
     options = ScenarioOptions(workload="locks", clients=20, duration_us=10_000_000)
     assert run_seed(seed, options).figures["grants"]
+
+
+def test_a_lagging_node_brings_back_no_party_of_a_lost_cluster():
+    """It applies the party's create after the other nodes have deleted that znode."""
+    run_seed(236, ScenarioOptions(workload="locks", duration_us=5_000_000, clients=4))

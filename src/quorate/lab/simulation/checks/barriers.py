@@ -70,12 +70,13 @@ class BarrierChecker:
         znodes: the parties' znodes that exist, oldest first.
         is_replay: the nodes apply the log of a lost cluster, which may end in entries of no effect.
             Only the counting of a party that still waits is noted then.
+        floor: zxids up to this one are of that cluster; a node that lags applies them later.
     """
 
     def __init__(self) -> None:
         self.parties: dict[str, Party] = {}
         self.znodes: dict[bytes, Party] = {}
-        self.is_replay = False
+        self.is_replay, self.floor = False, 0
         self._heard: set[tuple[int, bytes, int]] = set()
         self._groups: dict[int, list[Party]] = {}  # by zxid, until they are checked
 
@@ -86,7 +87,7 @@ class BarrierChecker:
     def _on_change(self, tree: Tree, event_type: int, path: bytes, zxid: int) -> None:
         if (event_type, path, zxid) in self._heard:
             return
-        if self.is_replay:
+        if self.is_replay or 0 < zxid <= self.floor:
             if event_type == EventType.DATA_CHANGED and path in self.znodes:
                 self.znodes[path].counted_zxid = zxid  # a recovery commits what was in flight
             return

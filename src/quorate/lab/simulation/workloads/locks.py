@@ -78,7 +78,7 @@ class LocksWorkload(ProgramWorkload):
         super()._on_disaster()
 
     def _on_restored(self, tree: Tree) -> None:
-        self._barriers.is_replay = False
+        self._barriers.is_replay, self._barriers.floor = False, tree.state.floor
         self._barriers.znodes.clear()  # no party arrives until those of the old cluster have gone
         self._counts["old-holder-sure"] += self._locks.has_sure_holder()
         super()._on_restored(tree)
