@@ -163,16 +163,17 @@ def test_a_child_never_serves_its_parents_copy(hosts, path):
 
 
 FORKING_EARLY = """
-import io, os, signal, sys, threading, quorate
+import os, signal, sys, threading, quorate
+from quorate.client.sync.lane import Lane
 client = quorate.connect_sync(sys.argv[1], lazy=True)
-plain, inside, forked = io.FileIO, threading.Event(), threading.Event()
+plain, inside, forked = Lane.__init__, threading.Event(), threading.Event()
 
 def slow(*arguments, **named):
-    io.FileIO = plain
+    Lane.__init__ = plain
     inside.set(), forked.wait()
     return plain(*arguments, **named)
 
-io.FileIO = slow
+Lane.__init__ = slow
 client.open(), inside.wait()
 if not os.fork():
     signal.alarm(20)
