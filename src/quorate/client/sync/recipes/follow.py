@@ -36,8 +36,9 @@ class Changes(Generic[T]):
         watch: Watch,
         read: Callable[..., T],
         key: Callable[[T], object] = lambda value: value,
+        readers_watch: Watch | None = None,
     ) -> None:
-        self._engine, self._watch = engine, watch
+        self._engine, self._watch, self._readers_watch = engine, watch, readers_watch
         self._read = read
         self._key = key
         self._last = _NO_VALUE
@@ -69,6 +70,8 @@ class Changes(Generic[T]):
 
     def close(self) -> None:
         """Stop following. Garbage collection of the iterator does the same."""
+        if self._readers_watch is not None:
+            self._readers_watch.close()
         self._watch.close()
         self._watch.skip()
         self._is_stale = False

@@ -51,7 +51,8 @@ class Members:
     def changes(self) -> Changes[list[bytes]]:
         """Iterate over the list that ``get`` returns: now, and when members join or leave."""
         follower = _Follower(self._client, self._engine, self.path, self._root)
-        return _MemberChanges(self._engine, self._client.watch(self.path), follower)
+        watch = self._client.watch(self.path)  # that of the subtree omits unreadable members
+        return Changes(self._engine, watch, follower.read, tuple, follower.edits)
 
 
 class _Follower:
@@ -91,18 +92,6 @@ class _Follower:
                 self._children[name] = member
             elif not isinstance(answer, NoNode):
                 raise answer
-
-
-class _MemberChanges(Changes[list[bytes]]):
-    """Wakes on a watch of the group's path: one of its subtree omits unreadable members."""
-
-    def __init__(self, engine: Engine, watch: Watch, follower: _Follower) -> None:
-        super().__init__(engine, watch, follower.read, key=tuple)
-        self._edits = follower.edits
-
-    def close(self) -> None:
-        self._edits.close()
-        super().close()
 
 
 class Membership:
