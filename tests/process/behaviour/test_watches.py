@@ -8,7 +8,6 @@ import quorate
 from quorate import EventKind
 from support.behaviour import behaviour
 from support.behaviour_site import WAIT_MS
-from support.configurations import Moved
 
 
 @behaviour("zookeeper", short="moved-blocking")
@@ -60,11 +59,9 @@ async def test_closing_a_watch_ends_who_waits_for_it(site, ann):
 
 
 @behaviour()
-async def test_a_holders_watch_on_its_lock_reports_only_what_happens(site, ann, request):
-    """The hold has a watch of its own on that path."""
-    if isinstance(site.cluster, Moved):
-        reason = "a move wakes the hold with a CHILDREN event, which this watch gets before MISSED"
-        request.applymarker(pytest.mark.xfail(reason=reason, raises=AssertionError))
+async def test_a_holders_watch_on_its_lock_reports_only_what_happens(site, ann):
+    """It gets no event of the hold's own watch."""
+    await ann.exists("/l")  # connects to the path's group, so that the node grants the lock
     async with ann.lock("/l"), ann.watch("/l") as events:
         await site.move(events)
         await ann.set("/l", b"")
