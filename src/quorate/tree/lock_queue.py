@@ -20,6 +20,7 @@ from typing import Final
 from quorate.protocol.lock_grants import BLOCKED, GRANTED, UNDECIDED
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place, queue
 from quorate.tree.table import Table
+from quorate.tree.work import REQUEST_WORK, Work
 from quorate.tree.znode import Stored, Znode
 
 CHILDREN_MAX: Final = 20_000
@@ -136,7 +137,12 @@ class LockQueue:
 
 
 def verdict_on(
-    queues: dict[bytes, LockQueue], znodes: Table, lock: bytes, parent: Znode, path: bytes
+    queues: dict[bytes, LockQueue],
+    znodes: Table,
+    work: Work,
+    lock: bytes,
+    parent: Znode,
+    path: bytes,
 ) -> int:
     """Whether an ephemeral child of ``lock`` may hold; builds the index if that needs one."""
     assert parent.children is not None
@@ -147,6 +153,7 @@ def verdict_on(
     if lock not in queues or queues[lock].size != size:
         if size > CHILDREN_MAX:
             return UNDECIDED
+        work.left -= size * REQUEST_WORK
         queues[lock] = LockQueue(znodes, path[: path.rfind(b"/") + 1])
         queues[lock].add(parent.children)
     return queues[lock].verdict_on(path)

@@ -430,9 +430,7 @@ def _may_hold(request: Request, reader: Reader) -> bytes:
     path, verdict = prefix + name, UNDECIDED
     if request.watcher is not None and b"/" not in name and is_ephemeral(znodes.get(path)):
         request.find(path, READ)
-        if lock not in request.watches.queues:  # the index has to be built
-            request.state.work.left -= len(parent.children or ()) * REQUEST_WORK
-        verdict = verdict_on(request.watches.queues, znodes, lock, parent, path)
+        verdict = verdict_on(request.watches.queues, znodes, request.state.work, lock, parent, path)
     if verdict != UNDECIDED:
         request.watches.add(request.watches.data, path, request.watcher)
     if verdict == BLOCKED:

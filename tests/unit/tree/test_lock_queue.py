@@ -11,7 +11,9 @@ from quorate.protocol import recipe_layout as layout
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.lock_grants import BLOCKED, GRANTED, UNDECIDED, VERDICT_EVENT, parse_ruling
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode, decode_event
+from quorate.tree import lock_queue
 from quorate.tree.watches import ClientWatches
+from quorate.tree.work import REQUEST_WORK
 
 CONTENDER, PERSISTENT = 3, 2  # create modes
 
@@ -101,6 +103,22 @@ def test_a_verdict_needs_the_right_to_list_and_to_read_the_contender(asker, clie
     client.write(wire.set_acl(b"/l", unreadable))
     assert asker.contend() == ErrorCode.NO_AUTH
     assert not (watches.data or watches.queues)
+
+
+def test_a_client_is_charged_exactly_when_the_index_is_built(asker, client, watches, monkeypatch):
+    """A rebuild counts too, and a queue that is too long for an index costs nothing."""
+
+    def charged():
+        client.tree.state.work.left = 0
+        asker.contend()
+        return -client.tree.state.work.left // REQUEST_WORK
+
+    assert [charged(), charged(), charged()] == [0, 2, 0]
+    watches.queues[b"/l"].size -= 1  # as after a child has come without an event
+    assert charged() == 4
+    watches.queues.clear()
+    monkeypatch.setattr(lock_queue, "CHILDREN_MAX", 4)
+    assert charged() == 0
 
 
 def test_a_closed_connection_gets_no_verdict(asker, client, watches):
