@@ -25,6 +25,7 @@ from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import DELETE, READ
 from quorate.tree.footprint import counted_bytes
+from quorate.tree.lock_queue import is_ephemeral
 from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
@@ -121,10 +122,7 @@ def _possible_tops(path: bytes) -> list[bytes]:
 
 def _contenders(state: State, lock: bytes) -> list[bytes]:
     parent = state.znodes.loose.get(lock)
-    names: list[bytes] = []
-    if isinstance(parent, Znode) and parent.children:
-        for path in parent.children:
-            child = state.znodes.get(path)
-            if isinstance(child, Znode) and child.ephemeral_owner > 0:
-                names.append(path[len(lock) + 1 :])
-    return names
+    if not isinstance(parent, Znode) or not parent.children:
+        return []
+    start = len(lock) + 1
+    return [path[start:] for path in parent.children if is_ephemeral(state.znodes.get(path))]
