@@ -193,3 +193,11 @@ def test_a_port_in_use_is_passed_over():
     (used,) = free_ports(1)
     with socket.create_server((HOST, used)):
         assert used not in {free_ports(1)[0] for _ in range(BLOCK_SIZE)}
+
+
+@pytest.mark.long
+def test_a_run_that_is_killed_has_named_its_failures(tmp_path):
+    """With their causes, although it never prints a summary."""
+    text = "import os\ndef test_fails(): raise KeyError('why')\ndef test_dies(): os._exit(1)"
+    printed = run_pytest(tmp_path, text)
+    assert re.search(r"(?m)^failed: test_it.py::test_fails: .*KeyError: 'why'$", printed)

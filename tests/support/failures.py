@@ -31,8 +31,23 @@ def _logs_of(item: pytest.Item) -> Path:
     return _folder(item.config) / f"{name}-{zlib.crc32(item.nodeid.encode()):08x}"
 
 
+class _Announcer:
+    """Names each failure at once, because a run that is killed prints no summary."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._plugins = config.pluginmanager
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.failed and (terminal := self._plugins.get_plugin("terminalreporter")):
+            cause = str(getattr(report.longrepr, "reprcrash", report.longrepr)).partition("\n")[0]
+            terminal.write(f"\nfailed: {report.nodeid}: {cause[:400]}\n", flush=True)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     config.stash[_DIRECTORIES] = {}
+    if not hasattr(config, "workerinput"):
+        config.pluginmanager.register(_Announcer(config))
 
 
 @contextmanager
