@@ -100,11 +100,14 @@ class DataCap:
     ) -> None:
         """Hand a run of writes to its client's queue, split by whether they fit."""
         self._set_checks_all()
-        is_near = self.is_near(in_log_bytes + len(run))
-        is_early = is_near and (bool(client.held) or client.holds_writes())
+        is_held = bool(client.held) or client.holds_writes()
+        is_early = is_held and self.is_near(in_log_bytes + len(run))
         if self._is_draining or client.number in self.waiting or is_early:
             self.waiting[client.number] = client
             client.take_in(FrameKind.UNDECIDED, run, handler)
+            return
+        if is_held and not self.checks_all:  # checked when it is released
+            client.take_in(FrameKind.WRITES, run, handler)
             return
         self._forget_applied(max(in_log_bytes, client.outstanding_bytes))
         may_log_in = bool(client.held) or self._may_log_in(client)
