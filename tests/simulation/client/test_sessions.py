@@ -154,15 +154,53 @@ async def test_a_plain_watch_after_a_recursive_one_misses_no_child(ann, bob):
         await asyncio.sleep(1)
 
 
+async def events_of(watch):
+    """The kinds of all events until a quiet second."""
+    kinds = []
+    with pytest.raises(quorate.TimedOut):
+        while True:
+            kinds.append((await watch.next(timeout_ms=1_000)).kind.name)
+    return kinds
+
+
+@pytest.mark.parametrize("is_plain_first", [False, True])
+@in_virtual_time()
+async def test_a_plain_watch_beside_a_recursive_one_hears_of_each_child(ann, bob, is_plain_first):
+    """Once, and also of one that it may not read."""
+    await ann.create("/m")
+    plain, recursive = bob.watch("/m"), bob.watch("/m", recursive=True)
+    first, second = (plain, recursive) if is_plain_first else (recursive, plain)
+    async with first:
+        await ann.create("/m/early")
+        assert len(await events_of(first)) == 1
+        async with second:
+            await ann.create("/m/closed", acl=[quorate.AclEntry.digest("other", "secret")])
+            await ann.create("/m/open")
+            assert await events_of(plain) == ["CHILDREN"] * 2
+            assert await events_of(recursive) == ["CREATED"]
+
+
+@in_virtual_time()
+async def test_the_grant_of_a_lock_doubles_no_event_of_its_path(ann, bob):
+    """The verdict arrives between the deletion and the event of the parent."""
+    async with bob.watch("/l") as plain, bob.watch("/l", recursive=True):
+        async with ann.lock("/l"):
+            waiting = asyncio.create_task(bob.lock("/l").acquire())
+            await events_of(plain)
+        assert await events_of(plain) == ["CHILDREN"]
+        await waiting
+
+
 @in_virtual_time(watches_per_connection_max=4)
 async def test_a_client_restores_no_more_watches_than_it_had(cluster, client):
     """Or a node's limit would keep it from ever connecting again."""
-    kinds = [(f"/p{n}", recursive) for n in range(3) for recursive in (True, False)]
+    kinds = [("/both", True), ("/both", False), ("/deep", True), ("/deep", True)]
     _kept = [await client.watch(path, recursive=recursive).open() for path, recursive in kinds]
+    count = len(cluster.tree().watches)
     cluster.disconnect(client)
     await asyncio.sleep(1)
     await client.create("/x", timeout_ms=1_000)
-    assert len(cluster.tree().watches) == 3
+    assert len(cluster.tree().watches) == count
 
 
 @in_virtual_time(nodes=3)
@@ -172,6 +210,6 @@ async def test_writes_behind_syncs_wait_for_no_tick_far_below_the_cap(cluster, c
         node.core.control(SetLimits(LEVEL_MAX, 4 << 20))
     await asyncio.sleep(1)
     await client.create("/a")
-    pairs = [(client.sync(), client.set("/a", bytes(10_000))) for _ in range(50)]
+    pairs = [(client.sync(), client.set("/a", bytes(10_000))) for _ in range(150)]
     async with asyncio.timeout(0.25):
         await asyncio.gather(*[call for pair in pairs for call in pair])

@@ -1,8 +1,9 @@
 """Client-side watch registry: routes events from the service to each iterator's inbox.
 
-Any number of inboxes may watch a path, but the service keeps one persistent watch on it. That watch
+Any number of inboxes may watch a path, but a service may keep one persistent watch on it. That one
 is recursive if any inbox is, because one kind may replace the other. A recursive watch gets no
 "children changed" events, so the client derives them from the children's creations and deletions.
+It omits unreadable children, so a plain inbox also sets a plain watch, always before the recursive.
 
 Events are never lost silently: after a disconnection or an overflow, the inbox reports ``MISSED``.
 
@@ -136,6 +137,7 @@ class Watching:
         # The paths whose watch on the wire is recursive; True if a plain one was set before that.
         self._recursive: dict[bytes, bool] = {}
         self._derived = b""  # the path whose CHILDREN event was derived from the previous event
+        self._derived_zxid = 0
         self.woken: list[Inbox[Any]] = []
 
     def __len__(self) -> int:
@@ -157,6 +159,15 @@ class Watching:
             self._recursive.setdefault(inbox.wire_path, len(inboxes) > 1)
         return inbox.wire_path in self._recursive
 
+    def add_plain_watch(self, inbox: WatchInbox) -> Request[Any] | None:
+        """The request that a plain inbox needs first, if its path has only a recursive watch."""
+        path = inbox.wire_path
+        if inbox.recursive or self._recursive.get(path, True):
+            return None
+        self._recursive[path] = True
+        # One request, so that nothing is missed where the plain watch replaces the recursive one.
+        return internal(set_watches(_set_watches(0, [path], [path])))
+
     def remove(self, inbox: WatchInbox) -> bool:
         """Unregister an inbox; return whether the service's watch can be removed."""
         inboxes = self._by_path.get(inbox.wire_path, [])
@@ -175,9 +186,11 @@ class Watching:
     def on_event(self, event_type: int, path: bytes, zxid: int) -> None:
         """Deliver an event from the service to the matching inboxes."""
         kind = KINDS.get(event_type)
+        if kind is None:  # a lock's verdict, which may come between an event and the derived one
+            return
         derived, self._derived = self._derived, b""
         # A service that keeps both kinds of watch on a path sends the derived event too.
-        if kind is None or (kind is EventKind.CHILDREN and path == derived):
+        if kind is EventKind.CHILDREN and path == derived and zxid == self._derived_zxid:
             return
         self._deliver_at(path, kind, path, zxid)
         if kind is EventKind.CHILDREN:
@@ -190,7 +203,7 @@ class Watching:
         parent = path[: path.rindex(b"/")] or b"/"
         if event_type in (_CREATED, _DELETED) and parent in self._recursive:
             self._deliver_at(parent, EventKind.CHILDREN, parent, zxid)
-            self._derived = parent
+            self._derived, self._derived_zxid = parent, zxid
 
     def _deliver_at(self, at: bytes, kind: EventKind, path: bytes, zxid: int) -> None:
         for inbox in self._by_path.get(at, ()):
@@ -261,7 +274,7 @@ class Watching:
             (recursive if path in self._recursive else persistent).append(path)
             size += 4 + len(path)
             if self._recursive.get(path):
-                persistent.append(path)  # it also reports children that the client may not read
+                persistent.append(path)
                 size += 4 + len(path)
         if persistent or recursive:
             yield _set_watches(relative_zxid, persistent, recursive)

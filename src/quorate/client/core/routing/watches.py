@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from quorate.client.core.participant import RETRY_MS, TRANSIENT
-from quorate.client.core.requests import Request, add_watch
+from quorate.client.core.requests import Request
 from quorate.client.core.routing.procedure import Pause, Procedure, Role, Send
 from quorate.client.core.routing.runner import ProcedureRunner
 from quorate.client.core.routing.sessions import Sessions
@@ -151,8 +151,7 @@ class Watches:
         return made
 
     def _send(self, part: GroupInbox, path: str, due_ms: int | None = None) -> Send:
-        watching = part.core.watching
-        request = add_watch(part.wire_path, path, recursive=watching.add(part))
+        request = part.core.watch(part, path)
         request.due_ms = due_ms
         return Send(part.core.group, Role.MAIN, request)
 
