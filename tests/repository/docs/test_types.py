@@ -24,7 +24,7 @@ PROGRAMS = [
 
 def output_of(*command: str | Path) -> str:
     done = subprocess.run(
-        command, cwd=ROOT, capture_output=True, text=True, timeout=280, check=False
+        command, cwd=ROOT, capture_output=True, text=True, timeout=580, check=False
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

@@ -251,7 +251,7 @@ class ContenderCore(Participant):
         """A copy of this contender before its first step, which will choose the same name."""
         self._chosen_prefix = self._new_prefix()
         understudy = object.__new__(ContenderCore)
-        understudy.__dict__ = self.__dict__.copy()
+        understudy.__dict__ = vars(self).copy()  # pyright: ignore[reportAttributeAccessIssue]
         understudy._watches = {}
         return understudy
 

@@ -128,7 +128,7 @@ class Rehearsal:
         understudy.attach(core, core.participants)
         after.holds = (*after.holds, self._contender)
         after.until_ms = min(after.until_ms, self._sent_ms + core.lease.span_ms // 16)
-        return after, understudy.__dict__
+        return after, vars(understudy)
 
 
 def after_release(

@@ -158,7 +158,7 @@ class Lane:
         held = rehearsal.finish(data or b"")
         if held is None:
             return None if data is None else False
-        exchange.after = map(contender.__dict__.update, (held[1],))
+        exchange.after = map(vars(contender).update, (held[1],))
         return self._commit(exchange, held[0])
 
     def release(self, contender: ContenderCore) -> bool:
@@ -171,7 +171,7 @@ class Lane:
         delete, before, after = contender.release_aside()
         delete.sent_ms = now_ms()
         exchange = Exchange(contender, self.shortcut.encode_write(at, delete), delete.sent_ms)
-        update = contender.__dict__.update
+        update = vars(contender).update
         exchange.before, exchange.after = map(update, (before,)), map(update, (after,))
         data = self._send(last, exchange, 2, None) or b""
         at = after_release(self.shortcut, at, contender, delete, data, now_ms())
