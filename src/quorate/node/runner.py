@@ -13,7 +13,7 @@ from quorate.cluster.steps import Handler, Message, Step, Task
 from quorate.errors import QuorateError, StorageError
 from quorate.node.listeners.early import answering
 from quorate.node.peers.link import as_address
-from quorate.node.peers.requests import Answer, ask
+from quorate.node.peers.requests import Answer, KeptConnections, ask
 from quorate.node.security.security import PeerSecurity
 
 _T = TypeVar("_T")
@@ -30,6 +30,7 @@ class Runner:
     def __init__(self, security: PeerSecurity, listen: Address | None = None) -> None:
         self._security = security
         self._listen = listen
+        self._kept = KeptConnections()
         self._spawned: set[asyncio.Task[None]] = set()  # the loop holds only weak references
 
     def start(self, task: Task[_T]) -> asyncio.Task[_T]:
@@ -42,7 +43,8 @@ class Runner:
         spawned.add_done_callback(self._ended)
 
     def stop(self) -> None:
-        """Cancel the spawned tasks."""
+        """Cancel the spawned tasks, and close idle connections."""
+        self._kept.close()
         for task in self._spawned:
             task.cancel()
 
@@ -74,8 +76,8 @@ class Runner:
     async def _perform(self, step: Step) -> Any:
         match step:
             case steps.Ask(address, own, request, timeout_seconds):
-                secured = self._security.asking
-                found = await ask(as_address(address), own, request, timeout_seconds, secured)
+                secured, kept = self._security.asking, self._kept
+                found = await ask(as_address(address), own, request, timeout_seconds, secured, kept)
                 return steps.Reply(*found)
             case steps.Wait(signal, timeout_seconds):
                 return await _wait(signal, timeout_seconds)

@@ -41,7 +41,7 @@ from quorate.node.machine.meeting import Meeting
 from quorate.node.machine.nodes import Nodes
 from quorate.node.machine.root import RootClient, root_client
 from quorate.node.machine.settings import ADMIN_OFFSET, MachineSettings
-from quorate.node.peers.requests import Request, ask
+from quorate.node.peers.requests import KeptConnections, Request, ask
 from quorate.node.security.security import Security
 from quorate.node.service_manager import ServiceManager
 from quorate.node.settings.node_settings import NodeSettings
@@ -78,6 +78,7 @@ class _Machine:
         directory = MachineDirectory(settings)
         address = str(own.dialled_address)  # with TLS, the certificate must name its host
         self._hello = Hello("", NO_ID, directory.machine.id, 1, secrets.randbits(63), address)
+        self._kept = KeptConnections()
         stop_seconds = own.drain_timeout_ms / 1000 + _KILL_SECONDS
         self._nodes = Nodes(settings, directory, self._ask, log.pass_on, stop_seconds)
         self._agent = Agent(directory.machine, self._nodes, directory.memory)
@@ -122,6 +123,7 @@ class _Machine:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
+            self._kept.close()
             await self._nodes.stop_all()
 
     async def _serve(self, own: NodeSettings) -> None:
@@ -164,7 +166,7 @@ class _Machine:
 
     async def _ask(self, address: Address, request: Request) -> Request:
         secured = self._security.peers.asking
-        return (await ask(address, self._hello, request, _ASK_SECONDS, secured))[1]
+        return (await ask(address, self._hello, request, _ASK_SECONDS, secured, self._kept))[1]
 
     async def _tick(self) -> None:
         while True:

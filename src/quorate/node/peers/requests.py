@@ -1,4 +1,4 @@
-"""One-off RPCs on the peer port: one request and one answer per connection.
+"""RPCs on the peer port: one request and one answer per connection, except for the status.
 
 They use the peer port because it is the only address that all nodes can reach; the admin port is
 usually on loopback. Examples: a request to join, or one forwarded to the leader.
@@ -11,6 +11,9 @@ usually on loopback. Examples: a request to join, or one forwarded to the leader
 
 Requests are rare and gain fields over time, hence JSON, limited in size. An answer has at least
 ``code`` and ``words``; ``code`` is an HTTP status, so the admin API can pass it on unchanged.
+
+Only the status is polled, by machines, and a TLS handshake costs far more than the answer. So its
+connection stays open for further requests, but only for seconds, since certificates can change.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias, cast
 
 from quorate.cluster.addresses import Address
-from quorate.errors import NoQuorum, OutcomeUnknown, RemoteProtocolError
+from quorate.errors import NoQuorum, OutcomeUnknown, QuorateError, RemoteProtocolError
 from quorate.node.security.transport import abandon
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
@@ -35,6 +38,8 @@ REQUEST_CHANNEL = 254
 REQUEST_SECONDS_MAX = 60.0
 _RECEIVE_SECONDS = 5.0
 _CONNECT_SECONDS = 2.0
+_POLLS_MAX = 32  # on one connection; this bounds the answers that a requester leaves unread
+_POLL_SECONDS = 0.5  # a kept connection that is silent for so long may be dead
 
 Request: TypeAlias = dict[str, Any]
 Answer: TypeAlias = Callable[[Request], Awaitable[Request]]
@@ -69,6 +74,11 @@ def _encode(content: Request) -> list[bytes]:
     return encode_frame(REQUEST_CHANNEL, payload)
 
 
+def _is_poll(request: Request) -> bool:
+    """Whether a request is frequent and may be repeated."""
+    return request.get("ask") == "status"
+
+
 class AnsweringSide:
     """The responder's side of a request connection.
 
@@ -82,12 +92,14 @@ class AnsweringSide:
         self._transport = transport
         self._answer = answer
         self._task: asyncio.Task[None] | None = None
+        self._polls_left = _POLLS_MAX
         loop = asyncio.get_running_loop()
-        self._timeout = loop.call_later(_RECEIVE_SECONDS, transport.abort)
+        self._deadline = loop.time() + _RECEIVE_SECONDS
+        self._timeout = loop.call_at(self._deadline, transport.abort)
         transport.writelines(encode_frame(HELLO_CHANNEL, own.encode()))
 
     def received(self, frames: list[tuple[int, bytes]]) -> None:
-        """The request; a second one is an error.
+        """The request; another one before its answer is an error.
 
         Raises:
             RemoteProtocolError: close the connection.
@@ -113,7 +125,14 @@ class AnsweringSide:
         finally:
             if not self._transport.is_closing():  # the requester may be gone; writing would raise
                 self._transport.writelines(_encode(answer))
-                self._transport.close()
+                self._polls_left -= 1
+                loop = asyncio.get_running_loop()
+                # The abort at the deadline must not discard this answer.
+                if _is_poll(request) and self._polls_left and loop.time() + 1 < self._deadline:
+                    self._task = None
+                    self._timeout = loop.call_at(self._deadline, self._transport.abort)
+                else:
+                    self._transport.close()
 
 
 async def ask(
@@ -122,6 +141,7 @@ async def ask(
     request: Request,
     seconds: float,
     secured: Secured = in_the_clear,
+    kept: KeptConnections | None = None,
 ) -> tuple[Hello, Request]:
     """Send a request to a node; return its hello and its answer.
 
@@ -131,12 +151,16 @@ async def ask(
         request: what to ask.
         seconds: how long an answer may take.
         secured: adds TLS, if configured.
+        kept: the caller's connections, if it polls the status.
 
     Raises:
         NoQuorum: it cannot be reached; nothing was asked.
         OutcomeUnknown: it was asked and did not answer.
         RemoteProtocolError: the other side does not speak this protocol.
     """
+    kept = kept if _is_poll(request) else None
+    if kept is not None and (found := await kept.ask(address, request)) is not None:
+        return found
     asking = _AskingSide(own, request)
     try:
         async with asyncio.timeout(_CONNECT_SECONDS):
@@ -149,8 +173,53 @@ async def ask(
     except TimeoutError:
         raise OutcomeUnknown(f"{address} does not answer within {seconds:.0f} s") from None
     finally:
-        asking.close()
+        if kept is None:
+            asking.close()
+        else:
+            kept.offer(address, asking)
         del asking  # its error refers to this frame, which would make a cycle
+
+
+class KeptConnections:
+    """At most one idle connection for each address, for a few seconds."""
+
+    def __init__(self) -> None:
+        self._idle: dict[Address, tuple[_AskingSide, asyncio.TimerHandle]] = {}
+        self._is_closed = False
+
+    async def ask(self, address: Address, request: Request) -> tuple[Hello, Request] | None:
+        """Ask on a kept connection; None if there is none, or it gives no prompt answer."""
+        if address not in self._idle:
+            return None
+        asking = self._take(address)
+        try:
+            async with asyncio.timeout(_POLL_SECONDS):
+                return await asking.ask_again(request) if asking.is_idle else None
+        except (TimeoutError, QuorateError):
+            return None
+        finally:
+            self.offer(address, asking)
+            del asking  # as in the function ``ask``
+
+    def offer(self, address: Address, asking: _AskingSide) -> None:
+        """Keep a connection, or close it."""
+        if asking.is_idle and address not in self._idle and not self._is_closed:
+            loop = asyncio.get_running_loop()
+            expiry = loop.call_later(_RECEIVE_SECONDS, lambda: self._take(address).close())
+            self._idle[address] = asking, expiry
+        else:
+            asking.close()
+
+    def close(self) -> None:
+        """Close all connections, and keep no more."""
+        self._is_closed = True
+        for address in list(self._idle):
+            self._take(address).close()
+
+    def _take(self, address: Address) -> _AskingSide:
+        asking, expiry = self._idle.pop(address)
+        expiry.cancel()
+        return asking
 
 
 class _AskingSide(asyncio.Protocol):
@@ -164,6 +233,18 @@ class _AskingSide(asyncio.Protocol):
             asyncio.get_running_loop().create_future()
         )
         self.transport: asyncio.Transport | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the answer has come and the connection is still open."""
+        is_open = self.transport is not None and not self.transport.is_closing()
+        return is_open and self.answer.done() and not self.answer.cancelled()
+
+    def ask_again(self, request: Request) -> Awaitable[tuple[Hello, Request]]:
+        assert self.transport is not None
+        self.answer = asyncio.get_running_loop().create_future()
+        self.transport.writelines(_encode(request))
+        return self.answer
 
     async def dial(self, address: Address, secured: Secured) -> None:
         loop = asyncio.get_running_loop()
