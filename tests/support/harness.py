@@ -57,14 +57,17 @@ def wait_until(
     """Poll until the condition gives something true; returns that."""
     start = time.monotonic()
     while True:
+        cpu_seconds = time.thread_time()
         found = condition()
         if found:
             return found
         waited = time.monotonic() - start
         if waited > seconds:
             raise TimeoutError(f"after {seconds} s still not: {what}")
-        # Each poll costs the nodes CPU time. Benchmarks that time a wait are off by 2 % at most.
-        time.sleep(max(pause_seconds, min(waited / 50, 0.1)))
+        pause = max(pause_seconds, min(waited / 50, 0.1))  # a timed wait is off by 2 % at most
+        if "PYTEST_CURRENT_TEST" in os.environ:  # other tests need the CPU that costly polls take
+            pause = max(pause, min(200 * (time.thread_time() - cpu_seconds), waited / 8, 0.3))
+        time.sleep(pause)
 
 
 def environment() -> dict[str, str]:
@@ -347,7 +350,7 @@ class Cluster:
                 seen = (max(indexes), time.monotonic())
             return time.monotonic() - seen[1] > 1.5 * MARK_EVERY_MS / 1000
 
-        wait_until(is_quiet, seconds, "the log is quiet", pause_seconds=0.1)
+        wait_until(is_quiet, seconds, "the log is quiet", pause_seconds=0.25)
 
     def leader(self, seconds: float = PATIENCE) -> Node:
         """The node that leads and says so."""
