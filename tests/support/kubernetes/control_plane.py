@@ -7,6 +7,7 @@ import json
 import secrets
 import ssl
 import subprocess
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -34,8 +35,11 @@ class ControlPlane:
         authority = DevAuthority(directory / "certificates")
         pair = authority.node(1, HOST)
         self.ca = authority.own.cert
-        self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self._context.load_verify_locations(self.ca)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(self.ca)
+        # Shared by the test and the kubelet, since a TLS handshake costs more than a request.
+        self._api = http.client.HTTPSConnection(HOST, PORT, context=context, timeout=30)
+        self._turn = threading.Lock()
         self._token = secrets.token_hex(16)
         (directory / "tokens").write_text(f"{self._token},test,test,system:masters\n")
         self._environ = {"HOME": str(directory), "KUBECONFIG": str(self._write_kubeconfig())}
@@ -71,6 +75,7 @@ class ControlPlane:
         wait_until(lambda: self.get("serviceaccounts/default"), PATIENCE, "controllers")
 
     def close(self) -> None:
+        self._api.close()
         for process in reversed(self._processes):
             process.kill()
             process.wait()
@@ -81,16 +86,15 @@ class ControlPlane:
             path = f"/api/v1/namespaces/{NAMESPACE}/{path}"
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": kind}
-        connection = http.client.HTTPSConnection(HOST, PORT, context=self._context, timeout=30)
-        try:
-            connection.request(method, path, content and json.dumps(content), headers)
-            response = connection.getresponse()
-            body = response.read()
-            return response.status, json.loads(body) if body.startswith(b"{") else {}
-        except OSError:
-            return 0, {}
-        finally:
-            connection.close()
+        with self._turn:
+            try:
+                self._api.request(method, path, content and json.dumps(content), headers)
+                response = self._api.getresponse()
+                body = response.read()
+                return response.status, json.loads(body) if body.startswith(b"{") else {}
+            except OSError:
+                self._api.close()  # the next request connects again
+                return 0, {}
 
     def get(self, path: str) -> Any:
         """An object, or None."""

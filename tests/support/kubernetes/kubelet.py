@@ -23,6 +23,7 @@ _IMAGE_ENVIRON = {
     "QUORATE_LISTEN": "0.0.0.0:2181",
     # Not in the image: on a busy machine, a stall must not be an election.
     "QUORATE_ELECTION_TIMEOUT": "3s",
+    "QUORATE_HEARTBEAT": "300ms",
     "QUORATE_TICK": "6s",
 }
 

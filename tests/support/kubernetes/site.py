@@ -39,7 +39,7 @@ class Site:
             assert self.kubelet.is_alive()
             return condition()
 
-        # Pods change once in a round of the kubelet, and each poll is a TLS handshake.
+        # Pods change once in a round of the kubelet.
         found = wait_until(checked, 4 * PATIENCE, what, pause_seconds=ROUND_SECONDS / 2)
         print(f"{time.monotonic() - self._started_at:5.0f} s: {what}")
         return found
