@@ -1,7 +1,7 @@
 """Requests for the status share a connection, within bounds, and never depend on it."""
 
 import asyncio
-from contextlib import asynccontextmanager, closing
+from contextlib import ExitStack, asynccontextmanager, closing
 
 import pytest
 
@@ -60,17 +60,46 @@ def test_only_polls_share_a_connection(monkeypatch, what, polls_max, dials):
 
 def test_a_silent_connection_is_replaced(monkeypatch):
     """Its late answer is not taken for that of a later request."""
-    monkeypatch.setattr(requests, "_POLL_SECONDS", 0.01)
 
     async def story():
+        monkeypatch.setattr(requests, "_POLL_SECONDS", PATIENCE_SECONDS)
         async with polling() as poller:
             await poller.ask()
             (silent,) = poller.network._unidentified
             silent.transport.pause_reading()
+            monkeypatch.setattr(requests, "_POLL_SECONDS", 0.01)
             await poller.ask()
             assert poller.dials == 2
             silent.transport.resume_reading()
             await poller.ask()
+
+    run(story)
+
+
+def test_a_slow_node_is_asked_once_for_each_poll(monkeypatch):
+    """Its connection is not kept, since it would be taken for a dead one."""
+    monkeypatch.setattr(requests, "_POLL_SECONDS", 0.01)
+
+    async def story():
+        seen = []
+        async with polling() as poller:
+            poller.network._answer = lambda it: seen.append(it) or asyncio.sleep(0.05, it)
+            await poller.ask()
+            await poller.ask()
+        assert len(seen) == 2
+
+    run(story)
+
+
+def test_idle_connections_do_not_fill_the_port():
+    """More pollers than it has slots all get their answers."""
+
+    async def story():
+        async with polling() as poller:
+            with ExitStack() as stack:
+                for _ in range(70):
+                    poller.kept = stack.enter_context(closing(requests.KeptConnections()))
+                    await poller.ask()
 
     run(story)
 

@@ -195,7 +195,8 @@ class PeerNetwork:
         """Return the handler for a request connection; None if requests are refused."""
         if self._answer is None:
             return None
-        return AnsweringSide(connection.transport, self.checks.own, self._answer)
+        may_idle = len(self._unidentified) <= _UNIDENTIFIED_MAX // 2
+        return AnsweringSide(connection.transport, self.checks.own, self._answer, may_idle=may_idle)
 
     def obey(self, node_id: int, verdict: Refusal | None) -> None:
         """Stop, because a peer that was let in has found this node's directory to be wrong.

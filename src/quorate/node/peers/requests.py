@@ -86,13 +86,16 @@ class AnsweringSide:
         transport: the connection.
         own: this node's hello.
         answer: handles the request.
+        may_idle: the port has room for a connection that waits for further requests.
     """
 
-    def __init__(self, transport: asyncio.Transport, own: Hello, answer: Answer) -> None:
+    def __init__(
+        self, transport: asyncio.Transport, own: Hello, answer: Answer, *, may_idle: bool
+    ) -> None:
         self._transport = transport
         self._answer = answer
         self._task: asyncio.Task[None] | None = None
-        self._polls_left = _POLLS_MAX
+        self._polls_left = _POLLS_MAX if may_idle else 1
         loop = asyncio.get_running_loop()
         self._deadline = loop.time() + _RECEIVE_SECONDS
         self._timeout = loop.call_at(self._deadline, transport.abort)
@@ -161,7 +164,8 @@ async def ask(
     kept = kept if _is_poll(request) else None
     if kept is not None and (found := await kept.ask(address, request)) is not None:
         return found
-    asking = _AskingSide(own, request)
+    asking, loop = _AskingSide(own, request), asyncio.get_running_loop()
+    prompt_until = loop.time() + _POLL_SECONDS
     try:
         async with asyncio.timeout(_CONNECT_SECONDS):
             await asking.dial(address, secured)
@@ -173,7 +177,7 @@ async def ask(
     except TimeoutError:
         raise OutcomeUnknown(f"{address} does not answer within {seconds:.0f} s") from None
     finally:
-        if kept is None:
+        if kept is None or loop.time() > prompt_until:  # or a slow node would be asked twice
             asking.close()
         else:
             kept.offer(address, asking)
