@@ -203,6 +203,19 @@ async def test_a_client_restores_no_more_watches_than_it_had(cluster, client):
     assert len(cluster.tree().watches) == count
 
 
+@pytest.mark.parametrize("recursive", [False, True])
+@in_virtual_time()
+async def test_a_closed_watch_beside_another_kind_is_not_restored(cluster, client, recursive):
+    """It may be the one that has passed a node's limit."""
+    async with client.watch("/a", recursive=recursive):
+        count = len(cluster.tree().watches)
+        async with client.watch("/a", recursive=not recursive):
+            assert len(cluster.tree().watches) > count
+        cluster.disconnect(client)
+        await asyncio.sleep(1)
+        assert len(cluster.tree().watches) == count
+
+
 @in_virtual_time(nodes=3)
 async def test_writes_behind_syncs_wait_for_no_tick_far_below_the_cap(cluster, client):
     """A long backlog does not count as near the cap, since each write is checked at its turn."""

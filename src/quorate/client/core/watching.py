@@ -134,7 +134,7 @@ class Watching:
 
     def __init__(self) -> None:
         self._by_path: dict[bytes, list[WatchInbox]] = {}
-        # The paths whose watch on the wire is recursive; True if a plain one was set before that.
+        # The paths that may have a recursive watch on the wire; True if a plain one is set too.
         self._recursive: dict[bytes, bool] = {}
         self._derived = b""  # the path whose CHILDREN event was derived from the previous event
         self._derived_zxid = 0
@@ -176,6 +176,8 @@ class Watching:
         inboxes.remove(inbox)
         inbox.is_over = True
         if inboxes:
+            if all(each.recursive for each in inboxes):  # the plain watch will not be restored
+                self._recursive[inbox.wire_path] = False
             return False
         del self._by_path[inbox.wire_path]
         self._recursive.pop(inbox.wire_path, None)
@@ -267,14 +269,12 @@ class Watching:
         persistent: list[bytes] = []
         recursive: list[bytes] = []
         size = 0
-        for path in self._by_path:
+        for path, inboxes in self._by_path.items():
             if size + len(path) > SET_WATCHES_BYTES_MAX:
                 yield _set_watches(relative_zxid, persistent, recursive)
                 persistent, recursive, size = [], [], 0
-            (recursive if path in self._recursive else persistent).append(path)
-            size += 4 + len(path)
-            if self._recursive.get(path):
-                persistent.append(path)
+            for is_recursive in {inbox.recursive for inbox in inboxes}:
+                (recursive if is_recursive else persistent).append(path)
                 size += 4 + len(path)
         if persistent or recursive:
             yield _set_watches(relative_zxid, persistent, recursive)
