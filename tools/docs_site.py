@@ -12,6 +12,7 @@ The navigation is the table of contents in docs/index.md. A dead link fails the 
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import re
@@ -38,6 +39,11 @@ MANIFEST = "built-files.txt"
 PICTURES = (".svg", ".png")
 
 _NO_PYODIDE = 3  # an exit code of playground_site.py
+_GC_THRESHOLD = 1_000_000  # the model of the sources is large, and none of it is garbage
+_ZENSICAL = f"""import gc, runpy
+gc.set_threshold({_GC_THRESHOLD})
+runpy.run_module("zensical", run_name="__main__")
+"""
 _PARSER = MarkdownIt("commonmark").enable("table")
 _CODE_OR_LINK = re.compile(r"(?s:(`+).+?\1)|(?<=\]\()(?![a-z]+:)([^)\s#]+)")
 _CODE = re.compile(r"`[^`]+`")
@@ -284,7 +290,7 @@ def _zensical(work: Path) -> None:
     # mkdocstrings formats signatures with the ruff that is on the path.
     path = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", "")])
     done = subprocess.run(
-        [sys.executable, "-m", "zensical", "build", "--strict"],
+        [sys.executable, "-c", _ZENSICAL, "build", "--strict"],
         cwd=work,
         env=os.environ | {"PATH": path},
         stdout=subprocess.PIPE,
@@ -298,6 +304,7 @@ def _zensical(work: Path) -> None:
 
 
 if __name__ == "__main__":
+    gc.set_threshold(_GC_THRESHOLD)
     folder = Path(sys.argv[1]) if len(sys.argv) > 1 else ROOT / "build" / "site"
     try:
         build(folder)

@@ -7,6 +7,7 @@ import re
 import subprocess
 import sys
 from collections import Counter
+from functools import cache
 from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -53,6 +54,12 @@ class Page(HTMLParser):
 
 def wrong_links(pages: dict[Path, Page], site: Path) -> list[str]:
     """Links that lead nowhere or out of the site's folder, and what is loaded from a host."""
+
+    @cache  # every page has the links of the navigation
+    def file_at(folder: Path, name: str) -> Path | None:
+        target = (folder / name).resolve()
+        return target if target.is_relative_to(site) and target.is_file() else None
+
     wrong = []
     for path, page in pages.items():
         for link in page.links | page.loads:
@@ -60,9 +67,9 @@ def wrong_links(pages: dict[Path, Page], site: Path) -> list[str]:
             if url.scheme or url.netloc:
                 is_right = url.scheme == "data" or link not in page.loads
             else:
-                target = (path.parent / unquote(url.path)).resolve() if url.path else path
+                target = file_at(path.parent, unquote(url.path) or path.name)
                 anchors = pages[target].anchors if target in pages else ()
-                is_right = target.is_relative_to(site) and target.is_file()
+                is_right = target is not None
                 is_right &= not url.fragment or unquote(url.fragment) in anchors
             if not is_right:
                 wrong.append(f"{path.name}: {link}")
@@ -81,6 +88,7 @@ def test_wrong_links_are_found(tmp_path):
     ]
 
 
+@pytest.mark.timeout(1200)
 def test_the_site(tmp_path, request):
     """It builds without a warning, is whole, and works from files on a phone.
 
