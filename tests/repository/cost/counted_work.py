@@ -57,6 +57,8 @@ from support import prompt_node, teams  # noqa: E402
 from support.server_trio import WALL_MS, Trio  # noqa: E402
 
 WARM_ROUNDS, ROUNDS = 5, 10
+TEAM_ROUNDS = 2
+"""Workloads repeat after two rounds, and these are compared only with each other."""
 VALUE = b"x" * 128
 HANDSHAKE_REPLY_BYTES = 36
 INLINED_SINCE_3_12 = ("<listcomp>", "<setcomp>", "<dictcomp>")
@@ -208,7 +210,7 @@ class Counting(Tracing):
         self.counts["bytes sent"] += sum(len(payload) for _, _, payload in turn.sends)
         self.counts["bytes stored"] += sum(len(entry.payload) for entry in entries)
 
-    def measure(self, connections: int, window: int) -> dict[str, float]:
+    def measure(self, connections: int, window: int, rounds: int = ROUNDS) -> dict[str, float]:
         """Per operation, after some rounds that nobody counts."""
         kind, clients = self.kind, self.trio.connect(connections)
         paths = self.prepare(clients)
@@ -217,7 +219,7 @@ class Counting(Tracing):
             if kind == "KeyValue.get":
                 self.trio.ask(client, object_call("KeyValue.set", path, 0))
         self.beginning = RESULT if "." in kind else b""
-        for number in range(WARM_ROUNDS + ROUNDS):
+        for number in range(WARM_ROUNDS + rounds):
             chunks = [requests(kind, path, number * window, window) for path in paths]
             if number == WARM_ROUNDS:
                 self.counts.clear()
@@ -226,7 +228,7 @@ class Counting(Tracing):
                 server.client_received(connection, chunk)
             self.trio.settle()
             sys.settrace(None)
-        return self.per_operation(ROUNDS * connections * window)
+        return self.per_operation(rounds * connections * window)
 
 
 class CountingTeams(Counting):
@@ -251,7 +253,10 @@ class CountingTeams(Counting):
 def count_teams() -> dict[str, Any]:
     """Every workload of the nodes, by policy."""
     return {
-        name: {key: CountingTeams(kind, policy).measure(*size) for key, policy in POLICIES.items()}
+        name: {
+            key: CountingTeams(kind, policy).measure(*size, TEAM_ROUNDS)
+            for key, policy in POLICIES.items()
+        }
         for name, (kind, *size) in TEAM_WORKLOADS.items()
     }
 
