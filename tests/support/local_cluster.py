@@ -17,6 +17,7 @@ from unittest.mock import patch
 
 from kazoo.client import KazooClient
 
+from quorate.compiling.sources import VARIABLE
 from quorate.testing import QuorateServer
 from support.harness import environment, quorate_command
 from support.ports import free_base_port
@@ -62,7 +63,8 @@ def local_cluster(directory: Path, *flags: str) -> Iterator[int]:
 @contextmanager
 def logged_server(directory: Path, **settings: object) -> Iterator[QuorateServer]:
     """A ``QuorateServer`` whose log is in ``directory``, while it runs and afterwards."""
-    with patch.object(tempfile, "tempdir", str(directory)):
+    compiled = patch.dict(os.environ, {VARIABLE: ""})  # like the nodes of the harness
+    with compiled, patch.object(tempfile, "tempdir", str(directory)):
         server = QuorateServer(**settings)
     with server:
         try:
