@@ -2,9 +2,11 @@
 
 import json
 import os
+import random
 import signal
 import sys
 import time
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 
 STEP_SECONDS = 0.05
@@ -47,11 +49,16 @@ def _work(name, due, is_done):
 
 def _claimed_due():
     """Print the record of ``--once-per``. On a busy machine the clock cannot tell the period."""
-    import quorate
+    # This runs every second, and the client takes three times as long to import.
+    from faults.wire_session import SessionOver, WireSession
+    from quorate.protocol.zookeeper import OpCode
+    from quorate.protocol.zookeeper_client import get
 
-    with quorate.connect_sync() as client:
-        client.sync("/jobs/invoices")
-        data = client.get("/jobs/invoices/__job__").data
+    servers, data = os.environ["QUORATE_SERVERS"].split(","), None
+    with closing(WireSession(servers, random.Random(), print)) as session:
+        while data is None:
+            with suppress(SessionOver):
+                data = session.read(get(OpCode.GET_DATA, b"/jobs/invoices/__job__")).data()
     claim = json.loads(data)["last"]
     if os.getsid(int(claim["by"].rpartition(":")[2])) != os.getsid(0):
         sys.exit("another machine has taken over")

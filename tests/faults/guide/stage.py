@@ -147,8 +147,8 @@ class Stage(contextlib.ExitStack):
 
     def start(self, program: Program) -> Program:
         """Start a program with little more than cron's environment."""
-        environ = {"PATH": "/usr/bin:/bin", "HOME": str(self.home), "PYTHONPATH": str(SOURCE)}
-        environ |= {"JOURNAL": str(self.journal.path)}
+        environ = {"PATH": "/usr/bin:/bin", "HOME": str(self.home)}
+        environ |= {"PYTHONPATH": f"{SOURCE}:{ROOT / 'tests'}", "JOURNAL": str(self.journal.path)}
         with self._log.open("ab") as log:
             program.process = subprocess.Popen(
                 # It ends with a test run that is killed.
