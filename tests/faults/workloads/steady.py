@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -136,10 +137,15 @@ class SteadyWrites(Workload):
 
 
 @contextmanager
-def steady_writes(servers: str, sessions: int = 1, window: int = 1) -> Iterator[SteadyWrites]:
-    """Write throughout the block, and read everything back after it; see ``errors``."""
+def steady_writes(
+    servers: str, sessions: int = 1, window: int = 1, rate: float = math.inf
+) -> Iterator[SteadyWrites]:
+    """Write throughout the block, and read everything back after it; see ``errors``.
+
+    Without a ``rate``, in windows per second and session, it takes all the CPU time that it gets.
+    """
     kind = partial(SteadyWrites, sessions=sessions, window=window)
-    with Clients(servers.split(","), [kind]) as clients:
+    with Clients(servers.split(","), [kind], rate=rate) as clients:
         clients.wait_answers(20)
         yield clients.workloads[0]
     clients.check()

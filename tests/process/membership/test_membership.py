@@ -46,7 +46,7 @@ def test_ra_5_all_nodes_are_replaced_under_load(tmp_path: Path) -> None:
     """RA-5: three nodes become three others; nothing is lost, no error, no long gap."""
     with SteadyCluster(tmp_path, election_seconds=ELECTION_SECONDS) as cluster:
         cluster.start()
-        with steady_writes(cluster.servers, sessions=6, window=8) as load:
+        with steady_writes(cluster.servers, sessions=6, window=8, rate=20) as load:
             gap_ms = replace_all(cluster, load, settle_seconds=0.3)
         assert sorted(cluster.nodes) == [4, 5, 6]
     assert load.errors == []
@@ -148,7 +148,7 @@ def test_all_nodes_are_restarted_one_after_the_other_under_load(tmp_path: Path) 
     with SteadyCluster(tmp_path, election_seconds=ELECTION_SECONDS) as cluster:
         cluster.start()
         leader = cluster.leader()
-        with steady_writes(cluster.servers, sessions=6, window=4) as load:
+        with steady_writes(cluster.servers, sessions=6, window=4, rate=20) as load:
             load.mark()
             for node in (*cluster.followers(), leader):
                 load.remove_server(node.server)

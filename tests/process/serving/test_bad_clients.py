@@ -34,7 +34,7 @@ def test_whatever_one_client_sends_the_others_are_served(tmp_path: Path) -> None
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
         node = cluster.nodes[1]
-        with steady_writes(node.server) as writer:
+        with steady_writes(node.server, rate=100) as writer:
             for case in BEFORE_THE_HANDSHAKE:
                 assert outcome(node, case, shake_hands=False) == case.outcome, case.name
             for case in AFTER_THE_HANDSHAKE:
@@ -87,7 +87,7 @@ def test_floods_of_connections_leave_those_who_work_alone(tmp_path: Path) -> Non
     with Cluster(tmp_path, size=1, options=limits) as cluster:
         cluster.start()
         node = cluster.nodes[1]
-        with steady_writes(node.server) as writer:
+        with steady_writes(node.server, rate=100) as writer:
             idle = [socket.create_connection((HOST, node.client_port)) for _ in range(400)]
             node.wait_logged("200 connections are open")
             for _ in range(1_000):
@@ -116,7 +116,7 @@ def test_a_node_with_few_descriptors_serves_those_it_has(tmp_path: Path) -> None
         poor = cluster.nodes[1]
         poor.files_max = 200
         cluster.start()
-        with steady_writes(poor.server) as writer:
+        with steady_writes(poor.server, rate=100) as writer:
             crowd = []
             for _ in range(300):
                 with contextlib.suppress(OSError):
