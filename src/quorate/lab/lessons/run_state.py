@@ -63,6 +63,7 @@ class RunState:
         labels: of the entries, by index, epoch and, if there are several, group.
         requests: in the order of the recording; the caller adds them.
         messages: in the order of the recording; ``fate`` is empty while one is in flight.
+        transactions: the steps of each, as group, step and who asked for it.
     """
 
     def __init__(self, writer: RunWriter, nodes: Iterable[int]) -> None:
@@ -71,6 +72,7 @@ class RunState:
         self.labels: dict[tuple[int, ...], str] = {}
         self.requests: list[Request] = []
         self.messages: list[dict[str, Any]] = []
+        self.transactions: dict[str, list[tuple[int, str, str]]] = {}
         self._read = 0
 
     def update(self) -> bool:
@@ -92,6 +94,8 @@ class RunState:
                     self.messages.append(route | rest)
                 case (_, "a" | "x" as fate, ago, *_):
                     self.messages[-1 - ago]["fate"] = fate
+                case (_, "t", txn, _, group, step, who, *_):
+                    self.transactions.setdefault(txn, []).append((group, step, who))
                 case (_, "w", number, answer):
                     request = self.requests[number - 1]
                     request.is_waiting = False

@@ -105,7 +105,7 @@ class ScriptedGroups(ScriptedRun):
 
     def steps(self, txn: str) -> list[str]:
         """What the groups have done with a transaction: "2 prepared for client" and so on."""
-        lines = [line[4:7] for line in self.writer.events if line[1:3] == ("t", txn)]
+        lines = self.transactions.get(txn, [])
         return [f"{group} {step} for {who.split()[0]}" for group, step, who in lines]
 
     def stores(self, operation: str) -> list[int]:
