@@ -10,11 +10,14 @@ from quorate.cli.learn import terminal
 from quorate.cli.main import cli
 from quorate.errors import InvariantBroken, UsageError
 from quorate.lab.lessons.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
-from quorate.lab.lessons.figures import NARROW_PX, Bar, Bars, draw
+from quorate.lab.lessons.experiments.checkers import SMALL_RUNS
+from quorate.lab.lessons.figures import Bar, Bars, draw
 from quorate.lab.lessons.scripted_run import ScriptedRun
 from quorate.lab.lessons.story import Step, narrate, tell
 from quorate.lab.mutants.catalogue import mutant_named
 from support import ROOT
+
+from .experiments import checked_result
 
 DOCS = ROOT / "docs"
 each_story = pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
@@ -72,19 +75,14 @@ def test_a_story_fails_when_its_mutant_breaks_something_else(change):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("experiment", EXPERIMENTS, ids=lambda each: each.name)
+@pytest.mark.parametrize(
+    "experiment",
+    [each for each in EXPERIMENTS if each is not SMALL_RUNS],  # see test_small_runs.py
+    ids=lambda each: each.name,
+)
 def test_experiment_supports_its_conclusion(experiment, capsys, monkeypatch):
     """Each one confirms its conclusion, and has a text of 60 columns and pictures that fit."""
-    monkeypatch.setenv("COLUMNS", "60")
-    result = experiment.run(lambda _: None)
-    terminal.show_result(experiment, result)
-    text = capsys.readouterr().out
-    assert result.figures
-    assert max(map(len, text.splitlines())) <= 60
-    for shape in ((result.columns,), (1, NARROW_PX)):
-        picture = ET.fromstring(draw(experiment.title, result.figures, *shape))
-        for shown in (text, " ".join(picture.itertext())):
-            assert all(figure.title in " ".join(shown.split()) for figure in result.figures)
+    checked_result(experiment, capsys, monkeypatch)
 
 
 def test_the_first_lesson_says_why_consensus_is_needed():

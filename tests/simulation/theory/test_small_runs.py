@@ -17,13 +17,15 @@ from quorate.lab.lessons.experiments.checkers import SMALL_RUNS
 from quorate.lab.simulation.model.disk import VirtualDisk
 from support.store_story import Node, random_step
 
+from .experiments import checked_result
+
 STEPS = 60
 
 
 @pytest.mark.long
-def test_th_14_small_runs_find_what_was_planted():
+def test_th_14_small_runs_find_what_was_planted(capsys, monkeypatch):
     """Three nodes, two clients, four seconds, a bounded search: nine of ten mutants show."""
-    (runs,) = SMALL_RUNS.run(lambda _: None).figures
+    (runs,) = checked_result(SMALL_RUNS, capsys, monkeypatch).figures
     assert sum(bar.tone == "good" for bar in runs.bars) >= 18
 
 
