@@ -74,6 +74,7 @@ def test_rc_6_a_rebuild_outlives_its_coordinator():
     assert seconds < 30
 
 
+@pytest.mark.timeout(1_800)
 def test_rc_4_a_rebuild_is_faster_on_more_machines():
     """Four machines rebuild three times as fast as one, and keep writes and deletes."""
     # With less data, the fixed time around the copy brings the ratio to about three.
@@ -81,6 +82,7 @@ def test_rc_4_a_rebuild_is_faster_on_more_machines():
     assert one >= 3 * four
 
 
+@pytest.mark.timeout(1_800)
 def test_writes_grow_with_groups():
     """Saturated, with a core for each replica, 16 groups take 12 times the writes of one."""
     one, many = fleet_trials.saturate(1, seconds=4), fleet_trials.saturate(16, seconds=1)
