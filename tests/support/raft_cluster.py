@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields
+from operator import attrgetter
 from zlib import crc32
 
 from quorate.consensus.configuration import Configuration
@@ -57,6 +58,9 @@ from quorate.consensus.study.history import History
 from quorate.storage.space import need_of, next_write
 from support.contents import contents
 from support.raft_history import ClusterHistory
+
+_fields_of = attrgetter(*contents(Effects()))
+_NO_EFFECTS = _fields_of(Effects())
 
 
 class Generator:
@@ -534,7 +538,7 @@ class RaftCluster:
         before = invariants.snapshot_state(node.engine)
         was_quiet = node.engine.is_quiet()
         effects = node.engine.take()
-        assert not was_quiet or contents(effects) == contents(Effects()), (
+        assert not was_quiet or _fields_of(effects) == _NO_EFFECTS, (
             f"a quiet engine handed out {contents(effects)}"
         )
         after = invariants.snapshot_state(node.engine)

@@ -197,7 +197,7 @@ def test_zk_2_sync_that_asks_nobody_is_caught(monkeypatch: pytest.MonkeyPatch) -
 
     monkeypatch.setattr(Replica, "read_barrier", read_barrier)
     with pytest.raises(AssertionError):
-        for seed in range(8):
+        for seed in (4, 0, 2, 6, 1, 3, 5, 7):  # a hint, then the smaller clusters first
             assert_linearizable(history_under_faults(seed))
 
 

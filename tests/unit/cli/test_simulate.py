@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -12,10 +14,12 @@ from quorate import __version__
 from quorate.cli.main import cli
 from quorate.cli.simulate import report
 from quorate.errors import UsageError
+from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.lab.simulation.faults.actions import ACTIONS
-from quorate.lab.simulation.faults.plan import KINDS, PLOT_KINDS
+from quorate.lab.simulation.faults.plan import KINDS, PLOT_KINDS, ScenarioOptions, draw_scenario
 from quorate.lab.simulation.properties import catalogue
-from quorate.lab.simulation.scenario import parse_scenario
+from quorate.lab.simulation.scenario import Scenario, format_scenario, parse_scenario
+from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.replication import outbox
 
 ONE = ("run", "--first-seed", "3", "--duration", "1s", "--nodes", "3")
@@ -41,14 +45,18 @@ def losing(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     return tmp_path
 
 
+@cache
+def first_failing() -> Scenario:
+    """Searched without the command, which would also write a page. The first seed is a hint."""
+    options = ScenarioOptions(nodes=3, duration_us=5_000_000, is_aimed=True)
+    drawn = (draw_scenario(seed, options, workload_named) for seed in range(11, 41))
+    return next(each for each in drawn if isinstance(attempt(each), Failure))
+
+
 @pytest.fixture
 def violated(losing: Path) -> Path:
-    """The scenario file of a violation."""
-    for seed in range(30):
-        arguments = ("run", "--first-seed", seed, "--duration", "5s", "--nodes", 3)
-        if invoke(*arguments).exit_code == 1:
-            return losing / f"quorate-{seed}.scenario"
-    raise AssertionError("no seed was violated")
+    """Where the command will write the scenario of a violation."""
+    return losing / f"quorate-{first_failing().seed}.scenario"
 
 
 def test_one_seed_says_first_and_last_how_to_do_it_again() -> None:
@@ -170,6 +178,8 @@ def test_violations_go_where_they_are_wanted(violated: Path) -> None:
 @pytest.mark.long
 def test_shrinking_says_before_and_after(violated: Path) -> None:
     """The small scenario is printed, and written beside the large one; it replays."""
+    # Each run that fails lasts for the whole time of recovery.
+    violated.write_text(format_scenario(replace(first_failing(), calm_us=3_000_000)))
     output = simulate("shrink", violated.name, "--runs", 15)
     before, after, *_ = output.splitlines()
     assert before.startswith("before: ")

@@ -99,7 +99,7 @@ def test_pl_4_every_flip_is_detected_or_harmless(mask: int, *, is_closed: bool) 
     """Only the very last group before a crash can be taken for a torn write; see the format."""
     pristine = small_directory(is_closed=is_closed)
     found: dict[str, Counter[str]] = {}
-    for name in pristine.names():
+    for name in sorted(pristine.names(), reverse=True):  # the log first: the counterpart ends there
         for at in range(pristine.open(name).size()):
             kind = name.partition("-")[0]
             found.setdefault(kind, Counter())[outcome(pristine, name, at, mask)] += 1

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
+from functools import cache
+
 import pytest
 from hypothesis import event, given, settings
 from hypothesis import strategies as st
@@ -92,6 +95,15 @@ def test_models_keep_their_promises(name: str, data: st.DataObject) -> None:
         after = model.step(state, operation)
         if after is not ILLEGAL and model.partition(operation) == key:
             state = after
+    check_promises(name, state)
+
+
+@cache
+def check_promises(name: str, state: Hashable) -> None:
+    """Cached, since many examples end in the same state."""
+    model = model_named(name)
+    pool = [made(template) for template in POOLS[name]]
+    key = model.partition(pool[0])
     lost = [operation._replace(returned=1 << 62, result=None) for operation in pool]
     waiting_here = [
         operation
