@@ -4,6 +4,8 @@ Each seed draws which faults exist, how strong and when; the checks cover Fig. 3
 contract, durability, exactly-once and what clients saw. A failing seed is named in the message.
 """
 
+from collections import Counter
+
 import pytest
 
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
@@ -11,6 +13,7 @@ from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import format_scenario, parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
 from support.seeded_runs import run_seed
+from support.sweeps import sweep
 
 SEEDS = 120
 GROUP = 6
@@ -35,14 +38,21 @@ def test_ra_1_zb_1_properties_hold_under_seeded_faults(first):
 
 
 @pytest.mark.long
-def test_the_faults_really_happen():
+def test_the_faults_really_happen(pytestconfig):
     """The schedules are not idle: across some seeds every kind of trouble and repair occurs."""
-    outcomes = [run_seed(seed, OPTIONS) for seed in range(1_012, 1_032)]
-    for name in ("crashes", "stops", "partitions", "retired"):
-        assert sum(getattr(outcome, name) for outcome in outcomes) > 1, name
-    for name in ("reads", "unknown"):
-        assert sum(outcome.figures[name] for outcome in outcomes) > 5, name
-    assert sum(outcome.elections for outcome in outcomes) > 1.5 * len(outcomes)
+    floors = {"crashes": 1, "stops": 1, "partitions": 1, "retired": 1, "reads": 5, "unknown": 5}
+    floors["elections"] = 0
+    counts = Counter()
+
+    def lacking():
+        return [name for name, floor in floors.items() if counts[name] <= floor]
+
+    for seed in sweep(pytestconfig, range(1_012, 1_032), lambda: not lacking()):
+        outcome = run_seed(seed, OPTIONS)
+        figures = outcome.figures | outcome.as_dict()
+        counts.update({name: figures[name] for name in floors})
+        floors["elections"] += 1.5
+    assert not lacking()
 
 
 @pytest.mark.long

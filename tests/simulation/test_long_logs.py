@@ -10,6 +10,7 @@ from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.storage.store import Store
+from support.sweeps import sweep
 
 SECOND = 1_000_000
 FAULTS = ("crash", "partition", "links", "damage")
@@ -17,7 +18,7 @@ FAULTS = ("crash", "partition", "links", "damage")
 
 @pytest.mark.long
 @pytest.mark.parametrize("workload", ["cells", "tree"])
-def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatch):
+def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatch, pytestconfig):
     """All properties hold, and entries are really read back."""
     read = []
     original = Store.read_log
@@ -28,7 +29,7 @@ def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatc
         return entries
 
     monkeypatch.setattr(Store, "read_log", note)
-    for seed in range(8):
+    for seed in sweep(pytestconfig, range(8), lambda: len(read) > 200):
         options = ScenarioOptions(duration_us=12 * SECOND, faults=FAULTS, workload=workload)
         run = Run(draw_scenario(seed, options, workload_named))
         made = run.workload

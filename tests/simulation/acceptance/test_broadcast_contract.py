@@ -38,6 +38,7 @@ from support.ensemble_stories import (
 )
 from support.raft_cluster import RaftCluster
 from support.study_cluster import led_by_1, propose_to, take_over
+from support.sweeps import sweep
 from support.virtual_client import Client
 
 each_engine = pytest.mark.parametrize("engine", ENGINES)
@@ -153,10 +154,12 @@ def run(engine: str, seed: int, wrap: WrapEngine = PrimaryIntegrity) -> None:
 
 @pytest.mark.long
 @each_engine
-def test_zb_4_established_means_that_earlier_epochs_are_delivered(engine: str) -> None:
+def test_zb_4_established_means_that_earlier_epochs_are_delivered(
+    engine: str, pytestconfig: pytest.Config
+) -> None:
     """ZB-4: under faults, on every node, at every change of leadership."""
     PrimaryIntegrity.established = 0
-    for seed in range(SEEDS):
+    for seed in sweep(pytestconfig, range(SEEDS), lambda: PrimaryIntegrity.established > 2 * SEEDS):
         run(engine, seed)
     assert PrimaryIntegrity.established > 2 * SEEDS, "leadership changed often enough to matter"
 

@@ -18,6 +18,7 @@ from quorate.protocol import connection
 from quorate.protocol.zookeeper import OpCode
 from support.ensemble import SimulatedClient
 from support.ensemble_stories import agree, crash_and_restart, run_steps, started
+from support.sweeps import sweep
 
 WRITES = 120
 SEEDS = range(8)
@@ -70,7 +71,7 @@ def test_zk_3_numbered_writes_survive_every_crash_once_and_in_order(seed):
 
 
 @pytest.mark.long
-def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatch):
+def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatch, pytestconfig):
     """Without numbers (ZooKeeper) no write is doubled, and success and failure are both true."""
     proofs = []
 
@@ -80,7 +81,8 @@ def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatc
 
     monkeypatch.setattr(in_doubt_writes, "has_not_happened", spy)
     unknown = 0
-    for seed in range(3 * len(SEEDS)):  # few writes are in doubt
+    seeds = range(3 * len(SEEDS))  # few writes are in doubt
+    for seed in sweep(pytestconfig, seeds, lambda: unknown and len(set(proofs)) == 2):  # noqa: B023
         ensemble, client, asked = writes_over_crashes(seed, exactly_once=False)
         times = Counter(numbers_below(ensemble, "/q"))
         for number, request in enumerate(asked):
@@ -127,10 +129,10 @@ def unexplained(events, changes):
 
 @pytest.mark.long
 @pytest.mark.parametrize("recursive", [False, True])
-def test_zk_7_watches_lose_nothing_in_silence(recursive):
+def test_zk_7_watches_lose_nothing_in_silence(recursive, pytestconfig):
     """Over crashes each change is told, or ``MISSED`` stands where it would have been (ZK-7)."""
     gaps = told = 0
-    for seed in SEEDS:
+    for seed in sweep(pytestconfig, SEEDS, lambda: told > 100 and gaps):  # noqa: B023
         ensemble = started(seed)
         watcher = SimulatedClient(ensemble, "watcher")
         writer = SimulatedClient(ensemble, "writer")

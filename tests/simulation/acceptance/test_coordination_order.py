@@ -16,6 +16,7 @@ from support.ensemble_stories import (
     followers,
     started,
 )
+from support.sweeps import sweep
 from support.virtual_client import Client, RoamingClient, sync
 
 CALLS = 1_000
@@ -221,10 +222,12 @@ def ready_znode(seed: int, reader: type[Subscriber] = Subscriber) -> tuple[int, 
 
 
 @pytest.mark.long
-def test_zk_4_reader_that_saw_ready_sees_no_mix_before_it_is_told() -> None:
+def test_zk_4_reader_that_saw_ready_sees_no_mix_before_it_is_told(
+    pytestconfig: pytest.Config,
+) -> None:
     """ZK-4: what is read behind ready, up to the event, is one generation: ready's own."""
     whole = torn = 0
-    for seed in range(8):
+    for seed in sweep(pytestconfig, range(8), lambda: whole > 300 and torn > 100):  # noqa: B023
         one, other = ready_znode(seed)
         whole, torn = whole + one, torn + other
     assert whole > 300

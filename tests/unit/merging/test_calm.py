@@ -23,6 +23,7 @@ from quorate.merging.rules import Channel, Program, Table
 from quorate.objects.loading import import_classes
 from support import ROOT
 from support.mutants import catches
+from support.sweeps import sweep
 
 HEAD = """
 import functools, math, time
@@ -182,10 +183,12 @@ def random_program(rng):
 @pytest.mark.long
 @pytest.mark.parametrize("programs", [25, pytest.param(500, marks=pytest.mark.long)])
 @catches(analysis_misses_a_negation)
-def test_bl_5_whatever_diverges_in_a_random_program_is_labelled_divergent(load, programs):
+def test_bl_5_whatever_diverges_in_a_random_program_is_labelled_divergent(
+    load, programs, pytestconfig
+):
     """Each program runs under six orders of delivery."""
     rng, diverged = random.Random(0), 0
-    for _ in range(programs):
+    for _ in sweep(pytestconfig, range(programs), lambda: diverged and programs > 25):  # noqa: B023
         report = calm.analyse(program := load(text := random_program(rng)))
         outcomes = []
         for seed in range(6):

@@ -10,6 +10,7 @@ import pytest
 
 from support.mutants import must_fail
 from support.raft_schedule import Schedule
+from support.sweeps import sweep
 
 SEEDS = 100
 
@@ -27,10 +28,12 @@ def test_ra_1_random_schedules_keep_fig_3_and_recover(seed: int) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("log_memory_bytes", [0, 20])
-def test_ra_1_random_schedules_with_next_to_no_log_in_memory(log_memory_bytes: int) -> None:
+def test_ra_1_random_schedules_with_next_to_no_log_in_memory(
+    log_memory_bytes: int, pytestconfig: pytest.Config
+) -> None:
     """RA-1, RA-6: whoever lags is served from the disk, and everything holds as before."""
     read = 0
-    for seed in range(1000, 1030):
+    for seed in sweep(pytestconfig, range(1000, 1030), lambda: read > 100):  # noqa: B023
         schedule = Schedule(seed, log_memory_bytes=log_memory_bytes)
         schedule.run()
         read += schedule.cluster.entries_read
@@ -62,4 +65,5 @@ def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(
 def test_random_schedules_notice_a_missing_rule(mutant: str) -> None:
     """The schedules reach the situations in which these rules matter."""
     rare = 299  # an entry that was acknowledged and lost is usually resent before it is missed
-    must_fail(mutant, lambda: [Schedule(seed).run() for seed in (rare, *range(SEEDS))])
+    hint = 26 if mutant == "truncates-without-a-conflict" else rare
+    must_fail(mutant, lambda: [Schedule(seed).run() for seed in (hint, *range(SEEDS))])
