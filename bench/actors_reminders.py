@@ -65,7 +65,8 @@ def measure_sleeping(args: argparse.Namespace, results: Results, progress: Progr
         keys = [f"sleeper-{number}" for number in range(args.actors)]
         call_each(stage, keys, lambda actor: actor.wake_at(date))
         stage.wait_calm()
-        add("node", "kB each in a node", kb_each((machine.resident_mib(nodes) - node_mib) / 3))
+        grown_mib = machine.resident_mib(nodes) - node_mib
+        add("node", "kB each in a node", kb_each(grown_mib / len(nodes)))
         for _ in range(min(args.rotations, ROUNDS_MAX)):
             progress.step("they sleep")
             pid = replace_worker(stage)

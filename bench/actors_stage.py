@@ -15,6 +15,8 @@ from systems import Quorate, System
 import quorate
 from support.worker_processes import WorkerProcesses
 
+NODES = 3
+
 
 class Stage(NamedTuple):
     """Callers and workers connect to the leader, ``server``; ``client`` is a blocking one."""
@@ -38,7 +40,7 @@ class Stage(NamedTuple):
 @contextmanager
 def staged(args: argparse.Namespace, count: int, *options: str) -> Iterator[Stage]:
     """A stage with so many workers, which get these options."""
-    with cluster("quorate", args.dir) as system:
+    with cluster("quorate", args.dir, NODES) as system:
         system.start()
         server, classes = system.addresses(1), f"{actors_class.__file__}:Tally"
         with (

@@ -7,18 +7,17 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import tempfile
 import time
 from contextlib import AsyncExitStack
-from pathlib import Path
 
+import groups_stage
 import machine
 from command_line import Progress, begin, comparison, finish, positive, turns
 from keys import VALUE_BYTES
-from systems import Quorate
 
 import quorate
 from support.groups import Groups
+from support.harness import SteadyCluster
 
 COUNTS = (1, 2, 4)
 CLIENTS = 4
@@ -72,13 +71,7 @@ async def measure(groups: Groups, seconds: float) -> dict[str, float]:
 
 
 def run(args: argparse.Namespace, count: int) -> dict[str, float]:
-    with (
-        tempfile.TemporaryDirectory(dir=args.dir) as place,
-        Groups(Path(place), count, 3) as groups,
-    ):
-        for node in groups.nodes:
-            node.environ = node.environ | Quorate.search_path()
-        groups.start()
+    with groups_stage.started(args.dir, count, SteadyCluster) as groups:
         return asyncio.run(measure(groups, args.seconds))
 
 

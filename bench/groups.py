@@ -25,17 +25,17 @@ import against
 import groups_moves
 import groups_regions
 import groups_snapshots
+import groups_stage
 import machine
 from command_line import Progress, begin, comparison, finish, positive
 from compare import WORKS
 from keys import KEYS
 from results import Results
-from run_load import Load, warm_up
+from run_load import Load
 from systems import Quorate, ask
 
 import quorate
-from support.groups import Groups
-from support.harness import Cluster, environment, quorate_command
+from support.harness import environment, quorate_command
 from support.ports import HOST, free_base_port
 
 GROUPS = 4
@@ -164,11 +164,7 @@ def measure_up(args: argparse.Namespace, results: Results) -> None:
 
 def first_group(stack: ExitStack, directory: Path, count: int, keys: int) -> Quorate:
     """Group 1 of so many, alone, with a shard in each of the others."""
-    place = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
-    groups = stack.enter_context(Groups(place, count, 3, kind=Cluster))
-    for node in groups.nodes:
-        node.environ = node.environ | Quorate.search_path()
-    groups.start()
+    groups = stack.enter_context(groups_stage.started(directory, count))
     with quorate.connect_sync(groups.servers) as client:
         client.spread("/accounts")
         for group in range(2, count + 1):
@@ -176,11 +172,7 @@ def first_group(stack: ExitStack, directory: Path, count: int, keys: int) -> Quo
     time.sleep(1)  # the supervisor forgets its transactions
     for group in range(2, count + 1):
         groups[group].kill_all()
-    system = Quorate(place)
-    system.cluster = groups[1]
-    system.ports = {number: [node.client_port] for number, node in groups[1].nodes.items()}
-    warm_up(system, keys)
-    return system
+    return groups_stage.warm_first(groups, keys)
 
 
 def measure_cpu(args: argparse.Namespace, count: int, results: Results, progress: Progress) -> None:

@@ -10,17 +10,14 @@ from __future__ import annotations
 import argparse
 import asyncio
 import random
-import tempfile
 import time
-from pathlib import Path
 
+import groups_stage
 from command_line import Progress
 from results import Results
-from systems import Quorate
 
 import quorate
 from support.groups import Groups
-from support.harness import Cluster
 
 ZNODES = 100_000
 WRITERS = 16
@@ -72,13 +69,7 @@ def measure_moves(args: argparse.Namespace, results: Results, progress: Progress
     count = max(100, round(ZNODES * min(args.seconds, 1)))
     for shape, fan_out in SHAPES.items():
         progress.step(f"a move of {count:,} znodes, {shape}")
-        with (
-            tempfile.TemporaryDirectory(dir=args.dir) as place,
-            Groups(Path(place), 2, 3, kind=Cluster) as groups,
-        ):
-            for node in groups.nodes:
-                node.environ = node.environ | Quorate.search_path()
-            groups.start()
+        with groups_stage.started(args.dir, 2) as groups:
             figures = asyncio.run(move_under_load(groups, paths_below("/moving", count, fan_out)))
         for name, value in figures.items():
             title = f"a move of {count:,} znodes under load, {shape}: {name}"

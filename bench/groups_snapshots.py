@@ -8,7 +8,6 @@ stays open during the turn without snapshots, which costs a write one lookup.
 from __future__ import annotations
 
 import argparse
-import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext
@@ -16,15 +15,14 @@ from pathlib import Path
 from threading import Event
 
 import against
+import groups_stage
 from command_line import Progress
 from compare import WORKS
 from results import Results
-from run_load import Load, measure, warm_up
+from run_load import Load, measure
 from systems import Quorate
 
 import quorate
-from support.groups import Groups
-from support.harness import Cluster
 
 LOADS = (("set-hot", "1x1"), ("set-hot", "64x16"), ("set", "64x16"))
 TURNS = (True, False, False, True, False, True, True, False)
@@ -60,16 +58,8 @@ def start(stack: ExitStack, directory: Path, count: int, keys: int) -> tuple[Quo
     if count == 1:
         system = against.start(stack, directory, None, keys)
         return system, system.cluster.servers
-    place = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
-    groups = stack.enter_context(Groups(place, count, 3, kind=Cluster))
-    for node in groups.nodes:
-        node.environ = node.environ | Quorate.search_path()
-    groups.start()
-    system = Quorate(place)
-    system.cluster = groups[1]
-    system.ports = {number: [node.client_port] for number, node in groups[1].nodes.items()}
-    warm_up(system, keys)
-    return system, groups.servers
+    groups = stack.enter_context(groups_stage.started(directory, count))
+    return groups_stage.warm_first(groups, keys), groups.servers
 
 
 def measure_snapshots(

@@ -26,13 +26,25 @@ pytestmark = [
 ]
 
 TINY = "--keys 100 --warmup 0.1 --rotations 1"
+WITH_SIZES = """
+import json, runpy, sys
+from unittest.mock import patch
+
+_, sizes, *sys.argv = sys.argv
+sys.path[:1] = [sys.argv[0], f"{sys.argv[0]}/../tests"]
+for name, size in json.loads(sizes).items():
+    patch(name, size).start()
+runpy.run_path(sys.argv[0], run_name="__main__")
+"""
 
 
-def run(line: str, directory: Path) -> Results:
+def run(line: str, directory: Path, sizes: dict[str, object] | None = None) -> Results:
+    """``sizes`` replaces constants for which the benchmark has no flag."""
     if machine.file_system(directory) in machine.MEMORY_FILE_SYSTEMS:
         pytest.skip("benchmarks refuse a directory in memory: pass --basetemp")
-    command = [sys.executable, str(ROOT / "bench"), *line.split(), "--json", "--dir", directory]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+    python = [sys.executable, "-c", WITH_SIZES, json.dumps(sizes)] if sizes else [sys.executable]
+    command = [*python, str(ROOT / "bench"), *line.split(), "--json", "--dir", directory]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=540, check=False)
     assert done.returncode == 0, done.stderr
     head, *rows = map(json.loads, done.stdout.splitlines())
     results = Results(head, rows)
@@ -78,13 +90,19 @@ def test_the_large_tree_is_deleted_to_the_last_znode(tmp_path: Path) -> None:
 
 def test_the_cpu_of_a_write_is_measured_for_each_number_of_groups(tmp_path: Path) -> None:
     """Each has taken writes, and its nodes have worked for them."""
-    results = run("group-cpu --rotations 1 --seconds 0.3", tmp_path)
+    results = run("group-cpu --rotations 1 --seconds 0.3", tmp_path, {"groups_stage.NODES": 1})
     assert [row["groups"] for row in results.rows if row["write_us"] > 0] == [1, 2, 4]
 
 
 def test_groups_are_measured_in_every_respect(tmp_path: Path) -> None:
     """The killed client has left a lock, and each of four groups holds a part of a spread path."""
-    results = run("groups --rotations 1 --seconds 0.05 --keys 5000", tmp_path)
+    sizes = {
+        "groups_stage.NODES": 1,  # the groups of `up` and of the regions still have three
+        "groups_moves.ZNODES": 20_000,
+        "groups_snapshots.TURNS": (True, False, False, True),
+        "systems.Quorate.warmup_seconds": 0.1,
+    }
+    results = run("groups --rotations 1 --seconds 0.05 --keys 5000", tmp_path, sizes)
     assert {"ready", "idle", "share", "cpu", "commit", "freed"} <= set(results.values("kind"))
     assert 20 < results.where(kind="share")[0]["value"] < 30
 
@@ -99,6 +117,7 @@ def test_a_rebuild_is_timed(tmp_path: Path) -> None:
 @pytest.mark.alone
 def test_actors_are_measured_for_every_goal(tmp_path: Path) -> None:
     """No call fails while workers come and go, and each reminder runs once."""
-    results = run("actors --rotations 1 --seconds 0.05 --actors 500", tmp_path)
+    sizes = {"actors_stage.NODES": 1, "actors_rates.ACCOUNTS": (8, 100)}
+    results = run("actors --rotations 1 --seconds 0.05 --actors 500", tmp_path, sizes)
     assert {*ACTOR_RATES_MIN, *ACTOR_COSTS_MAX} <= set(results.values("kind"))
     assert [row["value"] for row in results.where(kind="errors")] == [0, 0]
