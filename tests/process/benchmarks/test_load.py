@@ -26,6 +26,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
 from support.harness import PATIENCE, wait_until
 from support.scripted_server import ScriptedServer
+from support.services import QUICK_JVM
 
 pytestmark = [
     pytest.mark.process,
@@ -106,10 +107,13 @@ def test_a_wrong_answer_ends_the_run(place: int, change: int, message: str) -> N
 
 
 @pytest.mark.parametrize("name", SYSTEMS)
-def test_every_system_answers_every_kind_of_request_rightly(name: str, tmp_path: Path) -> None:
+def test_every_system_answers_every_kind_of_request_rightly(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Each protocol's requests and checks fit the real server, where that is installed."""
     if SYSTEMS[name].version() is None:
         pytest.skip(f"no {name} here: make bench-peers")
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", " ".join(QUICK_JVM))
     with SYSTEMS[name](tmp_path) as system:
         system.start()
         run_load.fill(system, 100, Load(3, 4))
