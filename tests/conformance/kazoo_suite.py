@@ -91,6 +91,8 @@ def run_suite(directory: Path, names: list[str]) -> SuiteRun:
     # This method ends the process; after an exception, kazoo's tearDown would join a stuck thread.
     command += ["--timeout", str(TEST_SECONDS_MAX), "--timeout-method", "thread"]
     command += ["--pyargs", "kazoo.tests"]
+    # Collecting a file rewrites its assertions, which is slow.
+    command += ["-o", "python_files=" + " ".join({name.partition("::")[0] for name in names})]
     log = directory / "kazoo.log"
     with log.open("wb") as out:
         suite = subprocess.Popen(
