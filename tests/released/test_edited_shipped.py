@@ -55,7 +55,8 @@ with quorate.member(1, sys.argv[1], objects=[Hits]) as member:
 def edited(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """The variables with which a process runs the edited copy; each file has a new comment."""
     place = tmp_path_factory.mktemp("edited")
-    skipped = shutil.ignore_patterns("__pycache__", "lab")
+    # The bytecode stays valid for unedited files; another process may just be writing some.
+    skipped = shutil.ignore_patterns("*.pyc.*", "lab")
     objects = shutil.copytree(SOURCE / "quorate", place / "quorate", ignore=skipped) / "objects"
     for path in (objects / "blocking.py", *objects.glob("shipped/*.py")):
         old, new = EDITS.get(path.relative_to(objects).as_posix(), ("", ""))
