@@ -143,7 +143,7 @@ class Installation:
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=PATIENCE,
+            timeout=4 * PATIENCE,  # simulations are bound by CPU
             check=False,
             **self._options,
         )

@@ -595,7 +595,9 @@ SHORT = ("--nodes", "3", "--duration", "8s", "--jobs", "1")
 def from_sources(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., str]:
     """What a command prints without compiled modules; it runs once for both installations."""
     return lambda *arguments: once(
-        tmp_path_factory, arguments, lambda: run_quorate(*arguments, QUORATE_PURE="1").stdout
+        tmp_path_factory,
+        arguments,
+        lambda: run_quorate(*arguments, seconds=4 * PATIENCE, QUORATE_PURE="1").stdout,
     )
 
 
