@@ -5,7 +5,7 @@ import pytest
 from quorate.lab.simulation.faults.plan import ScenarioOptions
 from quorate.replication import replica
 from support.seeded_runs import run_seed
-from support.sweeps import sweep
+from support.tiers import sweep
 
 
 @pytest.mark.long

@@ -13,7 +13,7 @@ from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import format_scenario, parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
 from support.seeded_runs import run_seed
-from support.sweeps import sweep
+from support.tiers import sweep
 
 SEEDS = 120
 GROUP = 6

@@ -10,7 +10,7 @@ from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.storage.store import Store
-from support.sweeps import sweep
+from support.tiers import sweep
 
 SECOND = 1_000_000
 FAULTS = ("crash", "partition", "links", "damage")

@@ -15,7 +15,7 @@ import os
 import re
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -45,9 +45,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    """``-n logical``: a worker per core. ``-n auto``: three, since real nodes mostly wait."""
+    """``-n logical``: a worker per core. ``-n auto``: two, since real nodes mostly wait.
+
+    More make each test last longer, and its idle nodes use CPU time for as long.
+    """
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    return min((cores or 1) * (3 if config.option.numprocesses == "auto" else 1), WORKERS_MAX)
+    return min((cores or 1) * (2 if config.option.numprocesses == "auto" else 1), WORKERS_MAX)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -101,23 +104,32 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatu
             terminalreporter.write_line(f"SLOW {report.nodeid}: {seconds:.1f} s of CPU; {advice}")
 
 
+def sweep(
+    config: pytest.Config, seeds: Sequence[int], is_enough: Callable[[], object]
+) -> Iterator[int]:
+    """All seeds; with ``--few-seeds`` the first fifth, and then more until it is enough."""
+    runs_min = len(seeds) * (SWEEPS["seed"] if config.getoption("--few-seeds") else 1)
+    for runs, seed in enumerate(seeds):
+        if runs >= runs_min and is_enough():
+            return
+        yield seed
+
+
 @pytest.fixture
 def totals(pytestconfig: pytest.Config) -> Callable[..., Counter[str]]:
-    """``totals(seeds, options, events=5)`` runs the seeds, whose figures must add up to more.
-
-    With ``--few-seeds`` it stops as soon as they do, but not within the first fifth.
-    """
+    """``totals(seeds, options, events=5)`` runs a ``sweep``, whose figures must add up to more."""
     from support.seeded_runs import run_seed
 
     def add_up(seeds, options, **floors: int) -> Counter[str]:
-        runs_min = len(seeds) * (SWEEPS["seed"] if pytestconfig.getoption("--few-seeds") else 1)
         counts: Counter[str] = Counter()
-        for runs, seed in enumerate(seeds, 1):
+
+        def lacking() -> dict[str, int]:
+            return {name: counts[name] for name in floors if counts[name] <= floors[name]}
+
+        for seed in sweep(pytestconfig, seeds, lambda: not lacking()):
             counts.update(run_seed(seed, options).figures)
-            lacking = {name: counts[name] for name in floors if counts[name] <= floors[name]}
-            if runs >= runs_min and not lacking:
-                return counts
-        raise AssertionError(f"the runs are too idle: {lacking}")
+        assert not lacking(), f"the runs are too idle: {lacking()}"
+        return counts
 
     return add_up
 

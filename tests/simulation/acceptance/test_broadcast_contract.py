@@ -38,7 +38,7 @@ from support.ensemble_stories import (
 )
 from support.raft_cluster import RaftCluster
 from support.study_cluster import led_by_1, propose_to, take_over
-from support.sweeps import sweep
+from support.tiers import sweep
 from support.virtual_client import Client
 
 each_engine = pytest.mark.parametrize("engine", ENGINES)

@@ -18,7 +18,7 @@ from quorate.protocol import connection
 from quorate.protocol.zookeeper import OpCode
 from support.ensemble import SimulatedClient
 from support.ensemble_stories import agree, crash_and_restart, run_steps, started
-from support.sweeps import sweep
+from support.tiers import sweep
 
 WRITES = 120
 SEEDS = range(8)

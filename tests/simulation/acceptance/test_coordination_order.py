@@ -16,7 +16,7 @@ from support.ensemble_stories import (
     followers,
     started,
 )
-from support.sweeps import sweep
+from support.tiers import sweep
 from support.virtual_client import Client, RoamingClient, sync
 
 CALLS = 1_000

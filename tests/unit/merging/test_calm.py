@@ -23,7 +23,7 @@ from quorate.merging.rules import Channel, Program, Table
 from quorate.objects.loading import import_classes
 from support import ROOT
 from support.mutants import catches
-from support.sweeps import sweep
+from support.tiers import sweep
 
 HEAD = """
 import functools, math, time

@@ -10,7 +10,7 @@ import pytest
 
 from support.mutants import must_fail
 from support.raft_schedule import Schedule
-from support.sweeps import sweep
+from support.tiers import sweep
 
 SEEDS = 100
 
