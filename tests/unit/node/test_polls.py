@@ -12,13 +12,23 @@ from .fakes import PATIENCE_SECONDS, eventually, run
 from .test_peers import hello, started
 
 
+@pytest.fixture(autouse=True)
+def no_timeouts(monkeypatch):
+    for name in ("_POLL_SECONDS", "_RECEIVE_SECONDS"):
+        monkeypatch.setattr(requests, name, 2 * PATIENCE_SECONDS)
+
+
+async def echo(request):
+    return request
+
+
 class Poller:
     """Asks one node, which echoes each request, and counts its own connections."""
 
     def __init__(self, node):
         self.network, self.address = node.network, Address("127.0.0.1", node.port)
         self.kept, self.dials, self.asked = requests.KeptConnections(), 0, 0
-        self.network._answer = lambda request: asyncio.sleep(0, request)
+        self.network._answer = echo
 
     def count(self, protocol, _address):
         self.dials += 1
@@ -45,8 +55,6 @@ async def polling():
 def test_only_polls_share_a_connection(monkeypatch, what, polls_max, dials):
     """A node of an earlier release closes it after one answer."""
     monkeypatch.setattr(requests, "_POLLS_MAX", polls_max)
-    for name in ("_POLL_SECONDS", "_RECEIVE_SECONDS"):
-        monkeypatch.setattr(requests, name, 2 * PATIENCE_SECONDS)
 
     async def story():
         async with polling() as poller:
@@ -76,17 +84,14 @@ def test_a_silent_connection_is_replaced(monkeypatch):
     run(story)
 
 
-def test_a_slow_node_is_asked_once_for_each_poll(monkeypatch):
-    """Its connection is not kept, since it would be taken for a dead one."""
-    monkeypatch.setattr(requests, "_POLL_SECONDS", 0.01)
+def test_the_connection_to_a_slow_node_is_not_kept(monkeypatch):
+    """It would be taken for a dead one, and the node would be asked twice for each poll."""
+    monkeypatch.setattr(requests, "_POLL_SECONDS", -1)
 
     async def story():
-        seen = []
         async with polling() as poller:
-            poller.network._answer = lambda it: seen.append(it) or asyncio.sleep(0.05, it)
             await poller.ask()
-            await poller.ask()
-        assert len(seen) == 2
+            await eventually(lambda: not poller.network._unidentified)
 
     run(story)
 
@@ -104,16 +109,17 @@ def test_idle_connections_do_not_fill_the_port():
     run(story)
 
 
-@pytest.mark.long
-def test_polling_does_not_keep_a_connection_open(monkeypatch):
+def test_polling_does_not_keep_a_connection_open():
     """Or a certificate would outlive the trust in it."""
-    monkeypatch.setattr(requests, "_POLLS_MAX", 1_000)
 
     async def story():
         async with polling() as poller:
-            for _ in range(11):
-                await poller.ask()
-                await asyncio.sleep(requests._RECEIVE_SECONDS / 10)
-            assert poller.dials > 1
+            await poller.ask()
+            (connection,) = poller.network._unidentified
+            connection._asking._deadline -= requests._RECEIVE_SECONDS  # as if that had passed
+            await poller.ask()
+            assert poller.dials == 1
+            await poller.ask()
+            assert poller.dials == 2
 
     run(story)

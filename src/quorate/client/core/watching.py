@@ -273,7 +273,7 @@ class Watching:
             if size + len(path) > SET_WATCHES_BYTES_MAX:
                 yield _set_watches(relative_zxid, persistent, recursive)
                 persistent, recursive, size = [], [], 0
-            for is_recursive in {inbox.recursive for inbox in inboxes}:
+            for is_recursive in sorted({inbox.recursive for inbox in inboxes}):
                 (recursive if is_recursive else persistent).append(path)
                 size += 4 + len(path)
         if persistent or recursive:
