@@ -97,7 +97,7 @@ def test_the_connection_to_a_slow_node_is_not_kept(monkeypatch):
 
 
 def test_idle_connections_do_not_fill_the_port():
-    """More pollers than it has slots all get their answers."""
+    """More pollers than it has slots all get their answers, and so does a burst after them."""
 
     async def story():
         async with polling() as poller:
@@ -105,6 +105,7 @@ def test_idle_connections_do_not_fill_the_port():
                 for _ in range(70):
                     poller.kept = stack.enter_context(closing(requests.KeptConnections()))
                     await poller.ask()
+                await asyncio.gather(*(poller.ask("change") for _ in range(50)))
 
     run(story)
 

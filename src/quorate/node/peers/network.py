@@ -160,8 +160,14 @@ class PeerNetwork:
 
     def greet(self, connection: IncomingConnection) -> bool:
         """Register an unidentified connection; False if over the limit or closing."""
-        if len(self._unidentified) >= _UNIDENTIFIED_MAX or self.table.is_closed:
+        if self.table.is_closed:
             return False
+        if len(self._unidentified) >= _UNIDENTIFIED_MAX:
+            idle = next((each for each in self._unidentified if each.is_idle), None)
+            if idle is None:
+                return False
+            del self._unidentified[idle]
+            idle.transport.abort()  # its poller will dial again
         self._unidentified[connection] = None
         return True
 
@@ -195,8 +201,7 @@ class PeerNetwork:
         """Return the handler for a request connection; None if requests are refused."""
         if self._answer is None:
             return None
-        may_idle = len(self._unidentified) <= _UNIDENTIFIED_MAX // 2
-        return AnsweringSide(connection.transport, self.checks.own, self._answer, may_idle=may_idle)
+        return AnsweringSide(connection.transport, self.checks.own, self._answer)
 
     def obey(self, node_id: int, verdict: Refusal | None) -> None:
         """Stop, because a peer that was let in has found this node's directory to be wrong.
@@ -233,6 +238,11 @@ class IncomingConnection(asyncio.Protocol):
     def hello(self) -> Hello | None:
         """The peer's hello; None until it arrives."""
         return self._receiver.hello
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether a poller has kept it, and is not using it."""
+        return self._asking is not None and self._asking.is_idle
 
     @property
     def is_known_by_host(self) -> bool:

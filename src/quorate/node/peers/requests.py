@@ -86,20 +86,22 @@ class AnsweringSide:
         transport: the connection.
         own: this node's hello.
         answer: handles the request.
-        may_idle: the port has room for a connection that waits for further requests.
     """
 
-    def __init__(
-        self, transport: asyncio.Transport, own: Hello, answer: Answer, *, may_idle: bool
-    ) -> None:
+    def __init__(self, transport: asyncio.Transport, own: Hello, answer: Answer) -> None:
         self._transport = transport
         self._answer = answer
         self._task: asyncio.Task[None] | None = None
-        self._polls_left = _POLLS_MAX if may_idle else 1
+        self._polls_left = _POLLS_MAX
         loop = asyncio.get_running_loop()
         self._deadline = loop.time() + _RECEIVE_SECONDS
         self._timeout = loop.call_at(self._deadline, transport.abort)
         transport.writelines(encode_frame(HELLO_CHANNEL, own.encode()))
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it has answered a poll, and only waits for a further one."""
+        return self._task is None and self._polls_left < _POLLS_MAX
 
     def received(self, frames: list[tuple[int, bytes]]) -> None:
         """The request; another one before its answer is an error.
