@@ -441,6 +441,17 @@ def add_watch(wire_path: bytes, path: str, *, recursive: bool) -> Request[None]:
     return Request("watch", path, part, _nothing)
 
 
+class AfterSetWatches(Request[None]):
+    """An ``add_watch`` that needs a ``set_watches`` with the body ``watches`` right before it.
+
+    They are queued as one, so that neither expires or is cancelled without the other.
+    """
+
+    def __init__(self, request: Request[None], watches: bytes) -> None:
+        super().__init__(request.name, request.path, (request.opcode, request.body), _nothing)
+        self.watches = watches
+
+
 def remove_watch(wire_path: bytes, path: str) -> Request[None]:
     """Remove all watches on a path."""
     body = encode_buffer(wire_path) + INT.pack(WatchType.ANY)

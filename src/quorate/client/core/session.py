@@ -182,9 +182,7 @@ class SessionCore(SessionState):
 
     def watch(self, inbox: WatchInbox, path: str) -> Request[None]:
         """Register an inbox; return the request that the caller must submit for it."""
-        if (plain := self.watching.add_plain_watch(inbox)) is not None:
-            self.submit(plain, self.now_ms)
-        return requests.add_watch(inbox.wire_path, path, recursive=self.watching.add(inbox))
+        return self.watching.watch(inbox, path)
 
     def unwatch(self, inbox: WatchInbox) -> None:
         """Unregister an inbox, and the service's watch if no other inbox needs it."""

@@ -33,7 +33,7 @@ from quorate.client.core.host_selector import Rng
 from quorate.client.core.lease import Lease
 from quorate.client.core.numbering import Numbering
 from quorate.client.core.put_off import PutOff
-from quorate.client.core.requests import Kind, Multi, Origin, Request, internal
+from quorate.client.core.requests import AfterSetWatches, Kind, Multi, Origin, Request, internal
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,
@@ -66,6 +66,7 @@ _SESSION: Final = Origin.SESSION
 _PING_XID: Final = int(Xid.PING)
 _AUTH_XID: Final = int(Xid.AUTH)
 _SET_WATCHES: Final = int(OpCode.SET_WATCHES2)
+_ADD_WATCH: Final = int(OpCode.ADD_WATCH)
 _CALL: Final = int(OpCode.CALL)
 _NEWER_OPCODES: Final = (int(OpCode.CALL), int(OpCode.CUT))
 """A cluster that numbers writes may still answer these with UNIMPLEMENTED."""
@@ -363,6 +364,8 @@ class Traffic:
 
     def send(self, request: Request[Any]) -> None:
         """Assign an xid, record the request as in flight, and encode it."""
+        if request.opcode == _ADD_WATCH and isinstance(request, AfterSetWatches):
+            self.send(internal(requests.set_watches(request.watches)))
         request.sendings += 1
         if request.kind is _AUTH:
             request.xid = _AUTH_XID

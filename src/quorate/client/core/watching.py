@@ -20,7 +20,14 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from quorate.client.core.requests import Request, WatchProbe, internal, set_watches
+from quorate.client.core.requests import (
+    AfterSetWatches,
+    Request,
+    WatchProbe,
+    add_watch,
+    internal,
+    set_watches,
+)
 from quorate.client.values import Event, EventKind, Stat
 from quorate.errors import QuorateError
 from quorate.protocol.jute import LONG, encode_strings
@@ -134,8 +141,7 @@ class Watching:
 
     def __init__(self) -> None:
         self._by_path: dict[bytes, list[WatchInbox]] = {}
-        # The paths that may have a recursive watch on the wire; True if a plain one is set too.
-        self._recursive: dict[bytes, bool] = {}
+        self._recursive: dict[bytes, None] = {}  # paths that may have such a watch on the wire
         self._derived = b""  # the path whose CHILDREN event was derived from the previous event
         self._derived_zxid = 0
         self.woken: list[Inbox[Any]] = []
@@ -156,17 +162,17 @@ class Watching:
         if inbox not in inboxes:
             inboxes.append(inbox)
         if inbox.recursive:
-            self._recursive.setdefault(inbox.wire_path, len(inboxes) > 1)
-        return inbox.wire_path in self._recursive
+            self._recursive[inbox.wire_path] = None
+        return inbox.wire_path in self._recursive and any(each.recursive for each in inboxes)
 
-    def add_plain_watch(self, inbox: WatchInbox) -> Request[Any] | None:
-        """The request that a plain inbox needs first, if its path has only a recursive watch."""
-        path = inbox.wire_path
-        if inbox.recursive or self._recursive.get(path, True):
-            return None
-        self._recursive[path] = True
-        # One request, so that nothing is missed where the plain watch replaces the recursive one.
-        return internal(set_watches(_set_watches(0, [path], [path])))
+    def watch(self, inbox: WatchInbox, path: str) -> Request[None]:
+        """Register an inbox; return the request that sets all watches that it needs."""
+        wire_path, recursive = inbox.wire_path, self.add(inbox)
+        request = add_watch(wire_path, path, recursive=recursive)
+        if recursive and not inbox.recursive:
+            # Both at once, so that nothing is missed where the plain one replaces the recursive.
+            return AfterSetWatches(request, _set_watches(0, [wire_path], [wire_path]))
+        return request
 
     def remove(self, inbox: WatchInbox) -> bool:
         """Unregister an inbox; return whether the service's watch can be removed."""
@@ -176,8 +182,6 @@ class Watching:
         inboxes.remove(inbox)
         inbox.is_over = True
         if inboxes:
-            if all(each.recursive for each in inboxes):  # the plain watch will not be restored
-                self._recursive[inbox.wire_path] = False
             return False
         del self._by_path[inbox.wire_path]
         self._recursive.pop(inbox.wire_path, None)
