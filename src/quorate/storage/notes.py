@@ -12,7 +12,9 @@ None of them holds acknowledged data; ``store.py`` only writes them.
 
 from __future__ import annotations
 
-from quorate.errors import WasRemoved, WrongDirectory
+from contextlib import suppress
+
+from quorate.errors import DiskFull, WasRemoved, WrongDirectory
 from quorate.fast_zlib import crc32
 from quorate.storage.disk import Disk
 from quorate.storage.whole_file import read_whole, replace_whole
@@ -42,17 +44,21 @@ def load_members(disk: Disk) -> bytes:
 
 
 def retire(disk: Disk, name: str, reason: str) -> None:
-    """Durably mark the directory so that no node starts with it again.
+    """Durably mark the directory so that no node starts with it again, if a file can be made.
 
     Args:
         disk: the directory.
         name: ``REMOVED_NAME`` or ``OLD_COPY_NAME``.
-        reason: the reason, shown at later starts.
+        reason: the reason, shown at later starts unless the disk is too full for it.
 
     Raises:
         DiskFailed: the marker may not have been written.
     """
-    replace_whole(disk, name, "retired.tmp", reason.encode())
+    try:
+        replace_whole(disk, name, "retired.tmp", reason.encode())
+    except DiskFull:
+        with suppress(DiskFull):  # the node stops anyway, and its peers repeat their verdict
+            replace_whole(disk, name, "retired.tmp", b"")  # an empty file needs no block
 
 
 def check_not_retired(disk: Disk) -> None:
@@ -61,7 +67,10 @@ def check_not_retired(disk: Disk) -> None:
     Raises:
         WasRemoved, WrongDirectory: it is permanently retired; the message says why.
     """
-    for name, kind in ((REMOVED_NAME, WasRemoved), (OLD_COPY_NAME, WrongDirectory)):
+    for name, kind, default in (
+        (REMOVED_NAME, WasRemoved, "this node was removed from its cluster"),
+        (OLD_COPY_NAME, WrongDirectory, "this data directory is an old copy; use the current one"),
+    ):
         reason = read_whole(disk, name)
         if reason is not None:
-            raise kind(reason.decode("utf-8", "replace"))
+            raise kind(reason.decode("utf-8", "replace") or default)
