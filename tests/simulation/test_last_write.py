@@ -29,3 +29,22 @@ def test_a_cluster_heals_when_all_its_nodes_are_in_doubt(engine, nodes):
     assert "log-in-doubt" in run.run().situations
     assert not run.cluster.leaderless()
     assert not run.cluster.torn()
+
+
+def test_the_operator_waives_the_doubt_of_a_node_that_was_once_reverted():
+    """It has its own disk again, and waits like the other torn node for a voter that is lost."""
+    options = ScenarioOptions(duration_us=3 * SECOND, faults=(), nodes=3, workload="cells")
+    run = Run(draw_scenario(1, options, workload_named))
+    cluster = run.cluster
+
+    def strike() -> None:
+        cluster.snapshot_volume(3)
+        for node in cluster.hosts:
+            cluster.tear(node)
+        cluster.revert(3)
+        cluster.mount(3)
+        cluster.wipe(2)
+
+    run.world.at(2 * SECOND, strike)
+    assert {"log-in-doubt", "revert-unseen"} <= set(run.run().situations)
+    assert not cluster.leaderless()

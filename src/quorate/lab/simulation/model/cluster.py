@@ -670,7 +670,13 @@ class VirtualCluster:
 
     def torn(self) -> list[Host]:
         """The running nodes that are in doubt about a write that a crash really tore."""
-        return [host for host in self.living() if host.is_being_repaired and not host.is_harmed]
+        undamaged = self.reverts.nodes - self._damaged  # intact once the revert is over
+        return [
+            host
+            for host in self.living()
+            if host.is_being_repaired
+            and (not host.is_harmed or (host.number in undamaged and not host.knows_of_revert))
+        ]
 
     def waive_doubts(self) -> None:
         """Without a leader, remove the markers of torn nodes, as docs/disks.md tells operators."""
