@@ -78,7 +78,6 @@ class Child(NamedTuple):
     path: str
     attempt: Attempt
     is_marker: bool
-    created_us: int
 
 
 class LockChecker:
@@ -104,6 +103,7 @@ class LockChecker:
         self._zxid = 0
         self._sessions: set[int] = set()
         self._seen: dict[str, Child] = {}  # every child that ever existed
+        self._arrived_us: dict[str, int] = {}  # of the last contender, by lock
         self._gone_us: dict[str, int] = {}
         self._granted: list[Attempt] = []
         self._written_zxid: dict[str, int] = {}  # of the latest guarded write
@@ -144,9 +144,9 @@ class LockChecker:
                 attempt = marked.attempt if marked else self.attempts.get(child.data or b"")
                 if attempt is None:
                     continue
-                self._seen[path] = Child(
-                    child.czxid, path, attempt, bool(marked), self._world.now_us
-                )
+                self._seen[path] = Child(child.czxid, path, attempt, bool(marked))
+                if not marked:
+                    self._arrived_us[parent] = self._world.now_us
             queue.append(self._seen[path])
         return sorted(queue)
 
@@ -269,14 +269,15 @@ class LockChecker:
         """After a holder loses a lock, the next one waits for that holder's delay.
 
         A contender that arrives during the delay relies on the leader's clock, which may drift.
+        It deletes the delay's marker, and so ends the delay for earlier waiters too.
         """
         for other in earlier:
             gone_us, delay_ms = self._gone_us.get(other.contender.path), other.contender.delay_ms
             if gone_us is None or other.is_released or not delay_ms:
                 continue
             passed_us = self._world.now_us - gone_us
-            was_waiting = self._seen[attempt.contender.path].created_us <= gone_us
-            drift_us = 0 if was_waiting else passed_us * self._world.drift_ppm // 1_000_000
+            has_arrival = self._arrived_us[attempt.contender.parent] > gone_us
+            drift_us = passed_us * self._world.drift_ppm // 1_000_000 if has_arrival else 0
             early_us = delay_ms * 1_000 - passed_us - _ROUNDING_US
             if Exemption.LOST_DELAY.excuses(early_us > 0 and other.contender.fence <= self.floor):
                 continue
