@@ -215,6 +215,8 @@ class EngineChecker:
         if news.established:
             self.leases_end_before_another_leads(node_id, news.epoch)
         self.election_safety(node_id, news)
+        if self.log_time is not None:
+            self.log_time.on_elected(news.epoch)
         if news.leader == node_id and not news.established:
             self.elections += 1
             self.on_moment(ELECTED, node_id)

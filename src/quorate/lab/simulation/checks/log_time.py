@@ -20,7 +20,12 @@ class LogTimeChecker:
         self._proposed_us: dict[tuple[int, int], int] = {}  # by epoch and entry time
         self._state = LogState()
         self._last_us: int | None = None
-        self._last_epoch = self._epoch_began_us = 0
+        self._last_epoch = 0
+        self._elected_us: dict[int, int] = {}  # by epoch
+
+    def on_elected(self, epoch: int) -> None:
+        """A leader is elected. It may send its time long before its first entry."""
+        self._elected_us.setdefault(epoch, self._world.now_us)
 
     def on_propose(self, epoch: int, payload: bytes) -> None:
         """A leader makes an entry."""
@@ -32,8 +37,6 @@ class LogTimeChecker:
         true_us = self._proposed_us.get((entry.epoch, time_ms))
         if state.level >= LEVEL_WITH_DATES and true_us is not None and self._last_us is not None:
             self.log_time_never_runs_ahead(entry, time_ms - state.time_ms, true_us - self._last_us)
-        if entry.epoch != self._last_epoch:
-            self._epoch_began_us = self._world.now_us
         state.time_ms, self._last_us, self._last_epoch = time_ms, true_us, entry.epoch
         if note := note_in(entry.payload):
             state.take(note)
@@ -43,7 +46,7 @@ class LogTimeChecker:
         """Between two entries, the log's time advances by no more than the true time."""
         ahead_us, drifting_us = logged_ms * 1_000 - true_us - _ROUNDING_US, true_us
         if entry.epoch != self._last_epoch:  # since the new leader last heard the old one's time
-            drifting_us += 2 * (self._world.now_us - self._epoch_began_us)
+            drifting_us += 2 * (self._world.now_us - self._elected_us.get(self._last_epoch, 0))
         drift_us = drifting_us * self._world.drift_ppm // 1_000_000
         if ahead_us <= 0 or Exemption.DRIFTING_CLOCKS.excuses(ahead_us <= drift_us):
             return None
