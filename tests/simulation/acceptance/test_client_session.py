@@ -138,7 +138,7 @@ def test_zk_7_watches_lose_nothing_in_silence(recursive, pytestconfig):
         writer = SimulatedClient(ensemble, "writer")
         writer.wait(writer.create("/w"))
         inbox = WatchInbox(b"/w", 0, recursive=recursive)
-        watcher.ask(requests.add_watch(b"/w", "/w", recursive=watcher.core.watching.add(inbox)))
+        watcher.ask(watcher.core.watch(inbox, "/w"))
         inbox.is_armed = True
         asked = []
 

@@ -80,6 +80,7 @@ async def test_a_closed_watch_beside_another_kind_is_not_restored(cluster, clien
             assert len(cluster.tree().watches) > count
         cluster.disconnect(client)
         await asyncio.sleep(1)
+        assert len(cluster.tree().watches) == count
         async with client.watch("/a", recursive=recursive):
             assert len(cluster.tree().watches) == count
 
