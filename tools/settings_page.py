@@ -54,7 +54,8 @@ SECTIONS = {
     "Disk": (
         "disks.md",
         _named(
-            "snapshot_every snapshot_rate log_memory segment_size disk_reserve scrub_every "
+            "snapshot_every snapshot_rate log_memory segment_size log_archive disk_reserve "
+            "scrub_every "
             "slow_disk"
         ),
     ),

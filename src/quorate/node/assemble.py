@@ -117,6 +117,7 @@ def open_store(
             segment_bytes=settings.segment_bytes,
             reserve_bytes=settings.disk_reserve_bytes,
             fast_compression=True,
+            archive_bytes=settings.log_archive_bytes,
         ),
         founding=bootstrap.founding,
     )

@@ -1,6 +1,6 @@
 """The Disk interface: the file operations that storage needs, real or simulated.
 
-One Disk is one node's data directory, flat, with short ASCII file names. The real one
+One Disk is one node's data directory, with short ASCII file names. The real one
 (``real_disk.py``) calls the operating system; the simulator's keeps bytes in memory and loses
 what was not synced, as a power failure would. One contract test-suite runs against both.
 
@@ -81,8 +81,30 @@ def read_around_holes(file: File) -> Holes:
     return Holes(b"".join(chunks), holes)
 
 
+class Folder(Protocol):
+    """A folder in a data directory; a missing one is empty. Its failures harm nothing outside."""
+
+    def names(self) -> list[str]:
+        """The names of all regular files, sorted."""
+
+    def open(self, name: str) -> File:
+        """Open for reading."""
+
+    def size(self, name: str) -> int:
+        """A file's size in bytes."""
+
+    def touch(self, name: str) -> None:
+        """Create an empty file and the folder, unless they exist."""
+
+    def remove(self, name: str) -> None:
+        """Remove a file, if it is there."""
+
+    def sync(self) -> None:
+        """Make the names durable."""
+
+
 class Disk(Protocol):
-    """A flat directory of files."""
+    """A directory of files."""
 
     def names(self) -> list[str]:
         """All file names, sorted."""
@@ -95,6 +117,12 @@ class Disk(Protocol):
 
     def remove(self, name: str) -> None:
         """Remove a file."""
+
+    def folder(self, name: str) -> Folder:
+        """A folder in this directory, which need not exist."""
+
+    def move(self, name: str, folder: str) -> None:
+        """Move a file into a folder, which is created if need be. After a failure it stays here."""
 
     def sync_directory(self) -> None:
         """Make creations, renames and removals durable."""

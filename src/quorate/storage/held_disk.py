@@ -113,6 +113,19 @@ class HeldDisk(RealDisk):
         if descriptor is not None:
             os.close(descriptor)  # this frees the blocks, which is slow for a large file
 
+    def move(self, name: str, folder: str) -> None:
+        """Move a file into a folder, where it is not held."""
+        held = self._held
+        if held is None:
+            super().move(name, folder)
+            return
+        with self._mutex:
+            self.put_back(name)
+            super().move(name, folder)
+            self._let_go.discard(name)
+            if name in held:
+                os.close(held.pop(name))
+
     def close(self) -> None:
         """Release the files, the directory and its lock."""
         held, self._held = self._held or {}, None

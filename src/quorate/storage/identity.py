@@ -25,6 +25,7 @@ from typing import NamedTuple
 
 from quorate.errors import CorruptData, WrongDirectory
 from quorate.fast_zlib import crc32
+from quorate.storage.archive import ARCHIVE_NAME
 from quorate.storage.code_folder import CODE_NAME
 from quorate.storage.disk import Disk
 from quorate.storage.whole_file import read_whole, replace_whole
@@ -298,8 +299,9 @@ def refuse_foreign(names: Sequence[str]) -> None:
             "copied by hand. Restore the whole directory, or start with an empty one and let "
             "this node join as a new member"
         )
-    # Ignore file system artefacts, leftovers of an interrupted first start, and copied code.
-    harmless = ("lost+found", TEMPORARY_NAME, CODE_NAME)
+    # Ignore file system artefacts, leftovers of an interrupted first start, and copied code. An
+    # earlier node's archive is reported later, and is never continued.
+    harmless = ("lost+found", TEMPORARY_NAME, CODE_NAME, ARCHIVE_NAME)
     foreign = [name for name in names if not name.startswith(".") and name not in harmless]
     if foreign:
         raise WrongDirectory(

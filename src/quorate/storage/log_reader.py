@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 
-from quorate.consensus.entry import Entry
+from quorate.consensus.entry import Entry, EntryKind
 from quorate.errors import DiskFailed, Unreadable
 from quorate.storage.disk import Disk, File
 from quorate.storage.marks import LogMarks, Mark
@@ -63,6 +63,15 @@ def first_hard_state(disk: Disk, stamp: Stamp) -> bytes | None:
         found = _hard_state_in(disk, stamp, number)
         if found is not None:
             return found
+    return None
+
+
+def first_batch(file: File, key: int, offset: int) -> Entry | None:
+    """The first batch of a segment from the group at ``offset`` on; 0: from its first group."""
+    for records in _groups(file, key, offset or SEGMENT_HEADER_BYTES, None):
+        for entry in _live_entries(records, 0, None):
+            if entry.kind == EntryKind.BATCH:
+                return entry
     return None
 
 

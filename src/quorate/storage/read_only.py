@@ -13,7 +13,7 @@ from pathlib import Path
 
 from quorate.errors import DiskFailed, UsageError
 from quorate.platforms import IS_POSIX, require_posix
-from quorate.storage.real_disk import LOCK_NAME, NAME_PATTERN, RealFile
+from quorate.storage.real_disk import LOCK_NAME, NAME_PATTERN, RealFile, RealFolder
 
 if IS_POSIX:  # commands that also work on Windows import this module
     import fcntl
@@ -60,6 +60,16 @@ class ReadOnlyDisk:
     def remove(self, name: str) -> None:
         """Refuse."""
         del name
+        raise AssertionError("the directory is read-only")
+
+    def folder(self, name: str) -> RealFolder:
+        """Refuse; a folder is read through a ``ReadOnlyDisk`` of its own."""
+        del name
+        raise AssertionError("the directory is read-only")
+
+    def move(self, name: str, folder: str) -> None:
+        """Refuse."""
+        del name, folder
         raise AssertionError("the directory is read-only")
 
     def sync_directory(self) -> None:

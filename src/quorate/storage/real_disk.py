@@ -19,14 +19,14 @@ import errno
 import os
 import re
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import sleep
 from typing import Final, TypeVar
 
 from quorate.errors import DiskFailed, DiskFull, OutOfResources, Unreadable, WrongDirectory
-from quorate.platforms import IS_POSIX, require_posix, sync
-from quorate.storage.disk import File
+from quorate.platforms import IS_POSIX, require_posix, sync, sync_path
+from quorate.storage.disk import File, Folder
 
 if IS_POSIX:  # commands that also work on Windows import this module
     import fcntl
@@ -179,6 +179,49 @@ class RealFile(File):
                 os.close(descriptor)
 
 
+class RealFolder(Folder):
+    """See ``quorate.storage.disk.Folder``. It holds nothing open, so it may be deleted any time."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def names(self) -> list[str]:
+        """The names of all regular files, sorted."""
+        try:
+            found = list(os.scandir(self._path))
+            return sorted(each.name for each in found if each.is_file(follow_symlinks=False))
+        except FileNotFoundError:
+            return []
+        except OSError as error:
+            raise _failure("list", str(self._path), error) from error
+
+    def open(self, name: str) -> RealFile:
+        """Open for reading."""
+        with failing("open", str(self._path / name)):
+            return RealFile(os.open(self._path / name, os.O_RDONLY | os.O_CLOEXEC), name)
+
+    def size(self, name: str) -> int:
+        """A file's size in bytes."""
+        with failing("stat", str(self._path / name)):
+            return (self._path / name).stat().st_size
+
+    def touch(self, name: str) -> None:
+        """Create an empty file and the folder, unless they exist."""
+        with failing("create", str(self._path / name)):
+            self._path.mkdir(mode=0o700, exist_ok=True)
+            (self._path / name).touch(mode=0o600)
+
+    def remove(self, name: str) -> None:
+        """Remove a file, if it is there."""
+        with failing("remove", str(self._path / name)):
+            (self._path / name).unlink(missing_ok=True)
+
+    def sync(self) -> None:
+        """Make the names durable."""
+        with failing("sync directory", str(self._path)):
+            sync_path(self._path)
+
+
 class RealDisk:
     """A data directory of the operating system, held exclusively until ``close``.
 
@@ -285,6 +328,20 @@ class RealDisk:
         _check_name(name)
         with failing("remove", name):
             os.unlink(name, dir_fd=self._directory)
+
+    def folder(self, name: str) -> RealFolder:
+        """A folder in this directory, which need not exist."""
+        _check_name(name)
+        return RealFolder(self.path.absolute() / name)
+
+    def move(self, name: str, folder: str) -> None:
+        """Move a file into a folder, which is created if need be."""
+        _check_name(name)
+        directory = self._directory
+        with failing("move", f"{name} to {self.path / folder}"):
+            with suppress(FileExistsError):
+                os.mkdir(folder, 0o700, dir_fd=directory)
+            os.rename(name, f"{folder}/{name}", src_dir_fd=directory, dst_dir_fd=directory)
 
     def sync_directory(self) -> None:
         """Make creations, renames and removals durable (``fsync`` of the directory)."""

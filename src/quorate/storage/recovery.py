@@ -182,10 +182,11 @@ class SegmentUse:
 
     number: int
     last_index: int = 0  # highest index among its entries that are still part of the log
+    reset_offset: int = 0  # of its last group with a reset; 0: it has none
 
 
-def note_use(segments: list[SegmentUse], records: list[Record]) -> None:
-    """Update ``last_index`` after ``records`` were written to the last segment."""
+def note_use(segments: list[SegmentUse], records: list[Record], offset: int) -> None:
+    """Update the segments after ``records`` were written to the last one, at ``offset``."""
     for kind, _, _, index, _ in records:
         if kind == ENTRY:
             segments[-1].last_index = index
@@ -195,6 +196,7 @@ def note_use(segments: list[SegmentUse], records: list[Record]) -> None:
         elif kind == RESET:
             for segment in segments:
                 segment.last_index = 0
+            segments[-1].reset_offset = offset
 
 
 @dataclass(slots=True)
@@ -252,6 +254,19 @@ class _Reader:
                 self._read_segment(first, result, is_last=False)
                 first += 1
         return result if result.segments else None
+
+    def use_of(self, number: int) -> SegmentUse | None:
+        """Read one segment alone."""
+        header = self._read_header(number)
+        if header is None:
+            return None
+        self._headers[number] = header
+        result = self._begin(number)
+        try:
+            self._read_segment(number, result, is_last=False)
+        except CorruptData:
+            return None
+        return result.segments[0]
 
     def _read_headers(self) -> list[int]:
         numbers = segment_numbers(self._disk)
@@ -329,7 +344,7 @@ class _Reader:
                 result.image.add(group.records)
             except InvariantBroken as error:
                 raise CorruptData(name, offset, f"{error}; {ADVICE}") from error
-            note_use(segments, group.records)
+            note_use(segments, group.records, offset)
             result.marks.note(number, offset, group.records)
             tail = offset if sequence > decoded.header.first_sequence else 0
             offset, chain, sequence = group.end, group.chain, group.following
@@ -415,6 +430,11 @@ def scan_log(disk: Disk, stamp: Stamp) -> Scan:
         WrongDirectory: a segment belongs to another node or cluster; nothing was changed.
     """
     return _Reader(disk, stamp).scan()
+
+
+def scan_leftover(disk: Disk, stamp: Stamp, number: int) -> SegmentUse | None:
+    """Read one of ``Scan.leftovers``; None unless it is an intact segment that the log once had."""
+    return _Reader(disk, stamp).use_of(number)
 
 
 def scan_prefix(disk: Disk, stamp: Stamp) -> Scan | None:

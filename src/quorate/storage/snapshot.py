@@ -29,6 +29,7 @@ from quorate.errors import (
     UnknownFormat,
 )
 from quorate.fast_zlib import compressobj, crc32
+from quorate.storage.archive import Archive, free_bytes_for
 from quorate.storage.disk import Disk, File
 from quorate.storage.settings import StorageSettings
 from quorate.storage.snapshot_file import (
@@ -227,10 +228,17 @@ class SnapshotWriter:
 class SnapshotStore:
     """The snapshot files of one data directory. Safe to use from several threads."""
 
-    def __init__(self, disk: Disk, cluster_id: bytes, settings: StorageSettings) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        cluster_id: bytes,
+        settings: StorageSettings,
+        archive: Archive | None = None,
+    ) -> None:
         self.cluster_id = cluster_id
         self.settings = settings
         self._disk = disk
+        self._archive = archive
         self._names_lock = Lock()  # taken first; held during slow disk operations
         self._lock = Lock()  # held briefly, because the log thread takes it too
         self._files: dict[tuple[int, int], SnapshotFile] = {}
@@ -376,8 +384,9 @@ class SnapshotStore:
         Raises:
             DiskFull: nothing was written.
         """
-        free = self._disk.free_bytes()
-        if free < size_bytes + self.settings.reserve_bytes:
+        wanted = size_bytes + self.settings.reserve_bytes
+        free = free_bytes_for(wanted, self._disk, self._archive)
+        if free < wanted:
             raise DiskFull(
                 f"a snapshot does not fit: {free} bytes are free, {self.settings.reserve_bytes} of "
                 "them are kept for the log"

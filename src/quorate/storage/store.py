@@ -45,6 +45,7 @@ from quorate.errors import (
     UnknownFormat,
     WrongDirectory,
 )
+from quorate.storage.archive import Archive, free_bytes_for, open_archive
 from quorate.storage.disk import Disk
 from quorate.storage.gaps import EntryRange, entries_between
 from quorate.storage.identity import Identity, load_identity, refuse_foreign, save_identity
@@ -57,6 +58,7 @@ from quorate.storage.recovery import (
     LogImage,
     LogState,
     Scan,
+    scan_leftover,
     scan_log,
     segment_name,
     segment_numbers,
@@ -100,6 +102,7 @@ class Store:
     ``read_snapshot``, ``open_snapshot`` and ``check_peer`` may be used from others meanwhile.
 
     Attributes:
+        archive: None unless it is set, or left from an earlier start.
         repaired: called, on the thread of ``persist``, when a repair is complete.
         settled: likewise, when the doubt about a cut group is over.
     """
@@ -112,8 +115,10 @@ class Store:
         wal: Wal,
         incoming: IncomingSnapshot,
         settings: StorageSettings,
+        archive: Archive | None,
     ) -> None:
         """Use ``Store.open``."""
+        self.archive = archive
         self._disk = disk
         self._identity = identity
         self._snapshot_store = snapshot_store
@@ -163,16 +168,19 @@ class Store:
             save_identity(disk, identity)
         identity.check_owner(cluster_id, node_id)
         stamp = Stamp(identity.files_id, identity.directory_id, node_id)
-        snapshot_store = SnapshotStore(disk, identity.files_id, settings)
+        archive = open_archive(disk, stamp, settings)
+        snapshot_store = SnapshotStore(disk, identity.files_id, settings, archive)
         incoming = IncomingSnapshot(snapshot_store)
         if identity.is_initialised:
-            wal, recovered = _recover(disk, stamp, snapshot_store, settings, may_repair=may_repair)
+            wal, recovered = _recover(
+                disk, stamp, snapshot_store, settings, archive, may_repair=may_repair
+            )
             recovered.partial = incoming.recover(disk, snapshot_store.newest_index())
         else:
-            wal, recovered = _initialise(disk, stamp, settings), Recovered()
+            wal, recovered = _initialise(disk, stamp, settings, archive), Recovered()
         identity = replace(identity, incarnation=identity.incarnation + 1, is_initialised=True)
         save_identity(disk, identity)
-        return cls(disk, identity, snapshot_store, wal, incoming, settings), recovered
+        return cls(disk, identity, snapshot_store, wal, incoming, settings, archive), recovered
 
     @property
     def identity(self) -> Identity:
@@ -196,7 +204,7 @@ class Store:
             wanted += settings.snapshot_block_bytes  # earlier chunks may still be buffered
         if not need.is_small:
             wanted += settings.reserve_bytes // MARGIN_DIVISOR
-        return self._disk.free_bytes() >= wanted
+        return free_bytes_for(wanted, self._disk, self.archive) >= wanted
 
     def is_prepared(self, steps: Sequence[Persist]) -> bool:
         """Whether the steps fit in preallocated WAL space: a fast write that needs no new space."""
@@ -212,16 +220,22 @@ class Store:
             DiskFailed: the log is untouched, and will create its next file itself.
         """
         plenty = 4 * (self._settings.segment_bytes + self._settings.reserve_bytes)
-        if self._wal.wants_next and self._disk.free_bytes() >= plenty:
+        if self._wal.wants_next and self.free_bytes() >= plenty:
+            free_bytes_for(plenty // 2, self._disk, self.archive)
             yield from self._wal.prepare_next()
 
+    def tidy_archive(self) -> None:
+        """Keep the archive within its bounds. Call it often, on any thread."""
+        if self.archive is not None:
+            self.archive.tidy(self._wal.segments())
+
     def free_bytes(self) -> int:
-        """How much space is left. Any thread.
+        """How much space is left, with what the archive would give up. Any thread.
 
         Raises:
             DiskFailed: free space could not be measured.
         """
-        return self._disk.free_bytes()
+        return self._disk.free_bytes() + (0 if self.archive is None else self.archive.spare_bytes)
 
     def persist(self, steps: Sequence[Persist]) -> None:
         """Carry out the steps in order; all are durable on return.
@@ -508,7 +522,9 @@ def _remove_temporaries(disk: Disk) -> None:
             disk.remove(name)
 
 
-def _initialise(disk: Disk, stamp: Stamp, settings: StorageSettings) -> Wal:
+def _initialise(
+    disk: Disk, stamp: Stamp, settings: StorageSettings, archive: Archive | None
+) -> Wal:
     """Create an empty log; leftovers of an interrupted attempt hold no acknowledged data."""
     for name in disk.names():
         if name.endswith(TEMPORARY_SUFFIX):
@@ -516,7 +532,7 @@ def _initialise(disk: Disk, stamp: Stamp, settings: StorageSettings) -> Wal:
     for number in segment_numbers(disk):
         disk.remove(segment_name(number))
     disk.sync_directory()
-    wal = Wal(disk, stamp, settings, None)
+    wal = Wal(disk, stamp, settings, None, archive)
     wal.append([])
     return wal
 
@@ -526,6 +542,7 @@ def _recover(
     stamp: Stamp,
     snapshot_store: SnapshotStore,
     settings: StorageSettings,
+    archive: Archive | None,
     *,
     may_repair: bool,
 ) -> tuple[Wal, Recovered]:
@@ -553,18 +570,34 @@ def _recover(
     for name in damaged:
         snapshot_store.set_aside(name)
     leftovers = scan.leftovers if scan is not None else []
+    if archive is not None and scan is not None:
+        archive.drop_from(_end_of_archive(scan, snapshot, marker))
     for number in leftovers:
-        disk.remove(segment_name(number))
+        segment = None if archive is None else scan_leftover(disk, stamp, number)
+        if archive is None or segment is None or not archive.take(segment):
+            disk.remove(segment_name(number))
     if damaged or leftovers:
         disk.sync_directory()
     doubted_index = _note_doubt(disk, scan, snapshot) if marker is None else 0
-    wal, recovered = _open_wal(disk, stamp, settings, scan, snapshot, marker)
+    wal, recovered = _open_wal(disk, stamp, settings, scan, snapshot, marker, archive)
     recovered.doubted_index = doubted_index
     if marker is not None:
         recovered.damage = marker.damage
         if marker.is_pending:
             save_marker(disk, Marker(marker.damage))
     return wal, recovered
+
+
+def _end_of_archive(scan: Scan, snapshot: SnapshotMeta | None, marker: Marker | None) -> int:
+    """The first segment number that the archive must not hold.
+
+    It may hold the log's own numbers after the log was put back from a copy. And a repair may have
+    cut a truncation of archived entries: that leads to a reset, unless the snapshot ends exactly
+    where the log begins.
+    """
+    is_cut = marker is not None and marker.is_pending
+    is_unchecked = is_cut and snapshot is not None and snapshot.index == scan.image.first - 1
+    return scan.segments[0].number - (1 if is_unchecked else 0)
 
 
 def _note_doubt(disk: Disk, scan: Scan | None, snapshot: SnapshotMeta | None) -> int:
@@ -584,12 +617,13 @@ def _open_wal(
     scan: Scan | None,
     snapshot: SnapshotMeta | None,
     marker: Marker | None,
+    archive: Archive | None,
 ) -> tuple[Wal, Recovered]:
     """Open the log for writing, reconciled with the snapshot; without a scan, an empty one."""
     image = scan.image if scan is not None else LogImage(LogState(), 1)
     index = snapshot.index if snapshot is not None else 0
     image.state = image.state.behind_snapshot(index)
-    wal = Wal(disk, stamp, settings, scan)
+    wal = Wal(disk, stamp, settings, scan, archive)
     records: list[Record] = []
     if marker is not None and marker.is_pending and marker.hard_state is not None:
         records.append((HARD_STATE, 0, 0, 0, marker.hard_state))

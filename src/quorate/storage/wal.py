@@ -7,8 +7,8 @@ neither snapshots' contents nor the engine. Reading at start is ``recovery.py``,
 One append is one sync, or two if it changes the hard state.
 Other work adds no sync to it: zeros that preallocate the following blocks
 are synced with the group, and obsolete segments are durably renamed for reuse as soon as they
-become free. While the log grows and has no such file, another thread may prepare the next one
-(``prepare_next``), so that no append waits for zeros.
+become free, unless the archive takes them. While the log has no such file, another thread may
+prepare the next one (``prepare_next``), so that no append waits for zeros.
 
 Invariants:
     * after a failed write or sync nothing is ever written again (``DiskFailed`` for ever)
@@ -24,6 +24,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.errors import DiskFailed
+from quorate.storage.archive import Archive
 from quorate.storage.disk import Disk, File
 from quorate.storage.marks import LogMarks
 from quorate.storage.record import (
@@ -67,7 +68,12 @@ class Wal:
     """An open write-ahead log. Used from one thread at a time."""
 
     def __init__(
-        self, disk: Disk, stamp: Stamp, settings: StorageSettings, scan: Scan | None
+        self,
+        disk: Disk,
+        stamp: Stamp,
+        settings: StorageSettings,
+        scan: Scan | None,
+        archive: Archive | None,
     ) -> None:
         """Continue after ``scan``, or with None begin an empty log.
 
@@ -76,6 +82,7 @@ class Wal:
         self._disk = disk
         self._stamp = stamp
         self._settings = settings
+        self._archive = archive
         self._zeros = memoryview(bytes(settings.preallocate_bytes))
         self._is_broken = False
         self._has_next = False  # NEXT_NAME is complete; only the appending thread clears this
@@ -118,9 +125,13 @@ class Wal:
         """Segments that hold part of the log."""
         return len(self._segments)
 
+    def segments(self) -> list[SegmentUse]:
+        """The segments that hold part of the log, ascending. For any thread."""
+        return list(self._segments)
+
     def segment_numbers(self) -> list[int]:
         """Numbers of the segments that hold part of the log, ascending. For any thread."""
-        return [segment.number for segment in list(self._segments)]
+        return [segment.number for segment in self.segments()]
 
     @property
     def spare_count(self) -> int:
@@ -134,10 +145,12 @@ class Wal:
 
     @property
     def wants_next(self) -> bool:
-        """Whether the active segment is half full and no file is ready to follow it. Any thread."""
+        """Whether the active segment is filling and no file is ready to follow it. Any thread."""
         if self._spares or self._has_next or not self._settings.preallocate_bytes:
             return False
-        return 2 * self._offset > self._settings.segment_bytes
+        # With an archive no spare will come, so the work starts earlier.
+        parts = 8 if self._archive is not None and self._archive.is_on else 2
+        return parts * self._offset > self._settings.segment_bytes
 
     def prepare_next(self) -> Iterator[None]:
         """Fill a file with zeros, yielding after each chunk. One other thread, if ``wants_next``.
@@ -186,14 +199,14 @@ class Wal:
             self._write(records, b"", self._chain)
         self.state = after
         self._is_broken = False
-        note_use(self._segments, records)
         begin = self._offset - size
+        note_use(self._segments, records, begin)
         self.marks.note(self._segments[-1].number, begin, records)
         if is_promise:
             self.append([])
 
     def drop_unneeded(self) -> None:
-        """Recycle or remove the segments whose entries may all be discarded.
+        """Archive, recycle or remove the segments whose entries may all be discarded.
 
         Raises:
             DiskFailed: the log itself is durable and untouched, but the node must stop.
@@ -209,7 +222,8 @@ class Wal:
         unneeded = segments[:count]
         del segments[:count]  # first, so that concurrent readers know they are obsolete
         for segment in unneeded:
-            self._recycle(segment_name(segment.number))
+            if self._archive is None or not self._archive.take(segment):
+                self._recycle(segment_name(segment.number))
         self.marks.drop_before(segments[0].number)
         self._sync_directory()
         self._is_broken = False
@@ -257,7 +271,10 @@ class Wal:
 
     def _begin_segment(self, records: list[Record]) -> None:
         """Start the next file with a header and ``records``, in one write."""
-        number = self._segments[-1].number + 1 if self._segments else 1
+        if self._segments:
+            number = self._segments[-1].number + 1
+        else:
+            number = 1 if self._archive is None else self._archive.number_after_gap()
         name = segment_name(number)
         is_new = not self._spares
         if is_new and self._has_next:

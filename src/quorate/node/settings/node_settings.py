@@ -223,6 +223,11 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting.size("segment_size", "64MiB", "Size of a write-ahead log segment."),
     Setting.size(
+        "log_archive",
+        "0B",
+        "Keep up to this much of the old log, for `quorate snapshot rewind` (0B: off).",
+    ),
+    Setting.size(
         "disk_reserve", "64MiB", "Refuse client writes when free disk space falls below this."
     ),
     Setting.duration(
@@ -320,6 +325,7 @@ class NodeSettings:
     snapshot_bytes_per_second: int
     log_memory_bytes: int
     segment_bytes: int
+    log_archive_bytes: int
     disk_reserve_bytes: int
     scrub_every_ms: int
     limits: ClientLimits

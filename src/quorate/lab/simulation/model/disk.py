@@ -109,6 +109,34 @@ class VirtualFile:
         self._open = False
 
 
+class VirtualFolder:
+    """The files of a VirtualDisk that are named ``FOLDER/...``; see ``storage.disk.Folder``."""
+
+    def __init__(self, disk: VirtualDisk, name: str) -> None:
+        self._disk = disk
+        self._prefix = f"{name}/"
+
+    def names(self) -> list[str]:
+        found = [path for path in self._disk.paths() if path.startswith(self._prefix)]
+        return [path.removeprefix(self._prefix) for path in found]
+
+    def open(self, name: str) -> VirtualFile:
+        return self._disk.open(self._prefix + name)
+
+    def size(self, name: str) -> int:
+        return self.open(name).size()
+
+    def touch(self, name: str) -> None:
+        self._disk.open(self._prefix + name, create=name not in self.names())
+
+    def remove(self, name: str) -> None:
+        if name in self.names():
+            self._disk.remove(self._prefix + name)
+
+    def sync(self) -> None:
+        self._disk.sync_directory()
+
+
 class _NameChange(NamedTuple):
     """An un-synced change of the directory: a name comes, a name goes, or both at once."""
 
@@ -153,8 +181,7 @@ class VirtualDisk:
     # ---- the Disk interface --------------------------------------------------------------------
 
     def names(self) -> list[str]:
-        self._check_alive("list", "the directory")
-        return sorted(self._names)
+        return sorted({path.partition("/")[0] for path in self.paths()})
 
     def open(self, name: str, *, create: bool = False) -> VirtualFile:
         if create == (name in self._names):
@@ -178,6 +205,12 @@ class VirtualDisk:
         self.enter("remove", name)
         self._do(_NameChange("", name, self._names[name]))
 
+    def folder(self, name: str) -> VirtualFolder:
+        return VirtualFolder(self, name)
+
+    def move(self, name: str, folder: str) -> None:
+        self.rename(name, f"{folder}/{name}")
+
     def sync_directory(self) -> None:
         self.enter("sync_directory", "")
         self._faults.check_sync("")
@@ -189,6 +222,11 @@ class VirtualDisk:
         return _ENDLESS_BYTES if free is None else free
 
     # ---- what only a simulated disk can do -----------------------------------------------------
+
+    def paths(self) -> list[str]:
+        """All files, also those in folders."""
+        self._check_alive("list", "the directory")
+        return sorted(self._names)
 
     def crash(self, draw: Draw) -> None:
         """Lose power and come back: what was not synced survives as ``draw`` decides.
