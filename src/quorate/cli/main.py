@@ -58,7 +58,7 @@ _BY_PURPOSE = {
             "quorate.cli.snapshot.group",
             "Back up a running cluster; check and restore backups.",
         ),
-        "log": ("quorate.cli.log.group", "Inspect a data directory offline; verify every byte."),
+        "log": ("quorate.cli.log.group", "Verify a data directory; find who changed a path."),
         "replay": (
             "quorate.cli.replay.command",
             "Run recorded nodes again, offline, and show the run.",

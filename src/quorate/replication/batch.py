@@ -138,6 +138,11 @@ def decode_entry(payload: bytes) -> tuple[int, list[SubBatch]]:
     return _TIME.unpack_from(payload)[0], found
 
 
+def time_of(payload: bytes) -> int:
+    """The leader's time in an entry's payload."""
+    return int.from_bytes(payload[:_TIME_BYTES], "big")
+
+
 def first_note_in(payload: bytes) -> bytes:
     """The batch of node 0 with which an entry's payload begins; empty if there is none."""
     if len(payload) < _ENTRY_BYTES_MIN or _HEADER.unpack_from(payload, _TIME_BYTES)[0]:

@@ -47,6 +47,13 @@ def decode_marks(note: bytes, era: int) -> dict[int, Mark]:
     return {node: Mark(epoch, last) for node, epoch, last in _ROW.iter_unpack(note[_HEAD.size :])}
 
 
+def highest_mark(note: bytes) -> int:
+    """The highest index in a note with marks, of whichever era; 0 for any other note."""
+    if not is_marks_note(note):
+        return 0
+    return max(mark.last for mark in decode_marks(note, _HEAD.unpack_from(note)[1]).values())
+
+
 def last_marks_note(entries: Sequence[Entry]) -> bytes:
     """The newest note with marks in these entries; empty if there is none."""
     for entry in reversed(entries):

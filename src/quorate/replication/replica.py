@@ -186,6 +186,11 @@ class Replica(Replicated):
         assert self.applied_index == 0
         self._load(meta, chunks)
 
+    def replay(self, entry: Entry) -> None:
+        """Apply the next entry of a stored log, in a replica that takes no part in a cluster."""
+        self._committed.append(entry)
+        self._apply_committed(self._out)
+
     # ---- events --------------------------------------------------------------------------------
 
     def tick(self, now_ms: int, wall_ms: int) -> None:

@@ -6,7 +6,8 @@ It never depends on a clock, a peer, a disk or the current leader.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import chain
 
 from quorate.consensus.configuration import Configuration
 from quorate.fast_zlib import crc32
@@ -42,6 +43,10 @@ class Replicated:
         own = crc32(self._applied.encode(), self.log_state.time_ms & 0xFFFFFFFF)
         own = crc32(self.log_state.encode(), own)
         return self.state_machine.digest() ^ (own * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF)
+
+    def export(self) -> tuple[bytes, Iterator[bytes]]:
+        """The encoded members and a whole snapshot, as of the last applied entry."""
+        return self._members, chain([self._encode_header()], self.state_machine.snapshot())
 
     def _encode_header(self) -> bytes:
         """The snapshot header, which precedes the state machine's chunks."""

@@ -50,6 +50,7 @@ class BackupHead:
         format_version: of the file.
         freshness: ``FRESH`` if it holds every write acknowledged before ``taken_at``; ``STALE`` if
             the operator waived that; ``UNKNOWN`` if its release did not check.
+        rewound_at: when a rewind made it, as of ``taken_at``; else empty.
     """
 
     meta: SnapshotMeta
@@ -58,6 +59,7 @@ class BackupHead:
     taken_at: str
     format_version: int = _VERSION
     freshness: str = UNKNOWN
+    rewound_at: str = ""
 
 
 def write_backup(file: BinaryIO, head: BackupHead, chunks: Iterable[bytes]) -> int:
@@ -71,6 +73,7 @@ def write_backup(file: BinaryIO, head: BackupHead, chunks: Iterable[bytes]) -> i
             "node_id": head.node_id,
             "taken_at": head.taken_at,
             "freshness": head.freshness,
+            **({"rewound_at": head.rewound_at} if head.rewound_at else {}),
         }
     ).encode()
     begin = _HEAD.pack(_MAGIC, _VERSION, len(text)) + text
@@ -117,7 +120,8 @@ def read_backup(file: BinaryIO, name: str) -> tuple[BackupHead, Iterator[bytes]]
     known = json.loads(text)
     meta = SnapshotMeta(known["index"], known["epoch"], bytes.fromhex(known["configuration"]))
     origin = known["cluster_id"], known["node_id"], known["taken_at"]
-    head = BackupHead(meta, *origin, version, known.get("freshness", UNKNOWN))
+    freshness, rewound_at = known.get("freshness", UNKNOWN), known.get("rewound_at", "")
+    head = BackupHead(meta, *origin, version, freshness, rewound_at)
     return head, _chunks(file, chain, name)
 
 

@@ -22,6 +22,7 @@ from quorate.storage.record import (
     GROUP_HEADER_BYTES,
     HARD_STATE,
     SEGMENT_HEADER_BYTES,
+    Group,
     Record,
     RecordKind,
     Stamp,
@@ -82,8 +83,8 @@ def _hard_state_in(disk: Disk, stamp: Stamp, number: int) -> bytes | None:
         return None  # the segment was recycled
     found: bytes | None = None
     with closing(file), suppress(Unreadable):
-        for records in _groups(file, segment_key(stamp, number), SEGMENT_HEADER_BYTES, None):
-            states = [record[4] for record in records if record[0] == HARD_STATE]
+        for group in read_groups(file, segment_key(stamp, number), SEGMENT_HEADER_BYTES):
+            states = [record[4] for record in group.records if record[0] == HARD_STATE]
             if states:
                 found = states[0]
                 break
@@ -100,16 +101,16 @@ def _entries_from(disk: Disk, stamp: Stamp, begin: Mark, end: Mark | None) -> It
     if end is not None and end.segment == begin.segment:
         stop = end.offset
     try:
-        for records in _groups(file, key, begin.offset, stop):
-            yield from _live_entries(records, begin.first, end.first if end is not None else None)
+        for group in read_groups(file, key, begin.offset, stop):
+            yield from _live_entries(group.records, begin.first, None if end is None else end.first)
     except Unreadable:
         return  # the scrubber or the next start reports it
     finally:
         file.close()
 
 
-def _groups(file: File, key: int, offset: int, stop: int | None) -> Iterator[Sequence[Record]]:
-    """The groups from ``offset`` up to ``stop`` or the first invalid one."""
+def read_groups(file: File, key: int, offset: int, stop: int | None = None) -> Iterator[Group]:
+    """The groups from ``offset`` up to ``stop`` or the first invalid one; ``end`` is a size."""
     expected: tuple[int, int] | None = None
     while expected is None or stop is None or offset < stop:
         header = decode_group_header(file.read(offset, GROUP_HEADER_BYTES), 0, key)
@@ -120,7 +121,7 @@ def _groups(file: File, key: int, offset: int, stop: int | None) -> Iterator[Seq
         group = decode_group(data, 0, key=key, sequence=sequence, chain=chain)
         if group is None:
             return
-        yield group.records
+        yield group
         offset, expected = offset + group.end, (group.following, group.chain)
 
 

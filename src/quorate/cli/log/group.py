@@ -9,15 +9,17 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.log import show
+from quorate.cli.log import find, show
 from quorate.cli.options import DIRECTORY, json_option, print_json
 from quorate.storage.inspection import Inspection, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk
 
-_HELP = """Inspect the data directory of a stopped node, or at a copy. Nothing is written.
+_HELP = """Inspect a data directory, or search its log. Nothing is written.
+
+inspect and verify need the directory of a stopped node, or a copy.
 
 \b
-Exit codes:
+Their exit codes:
   0  good
   1  damaged; the other nodes of its cluster can repair it
   2  unusable: a node cannot start from it
@@ -26,7 +28,7 @@ Exit codes:
 _DIRECTORY = click.argument("directory", metavar="DIR", type=DIRECTORY)
 
 
-@click.group("log", help=_HELP)
+@click.group("log", help=_HELP, commands=[find.command])
 def command() -> None:
     """Find the subcommand and run it."""
 

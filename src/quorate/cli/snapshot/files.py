@@ -44,7 +44,20 @@ def dated_name(head: BackupHead, now: datetime) -> str:
     return f"quorate-{date}-{head.cluster_id[:8]}{kind}.backup"
 
 
-def create(file: Path, head: BackupHead, chunks: Iterable[bytes]) -> int:
+def check_new(file: Path) -> None:
+    """Refuse a name that a new backup cannot get, before any work."""
+    if str(file) == "-":
+        raise UsageError(
+            "a backup is not written to standard output, because it is read back and verified: "
+            "name a file instead of -, and copy or compress that"
+        )
+    if os.path.lexists(file):
+        raise UsageError(f"{file} exists; name a new file")
+    if not file.parent.is_dir():
+        raise UsageError(f"there is no directory {file.parent} for {file.name}")
+
+
+def create(file: Path, head: BackupHead, chunks: Iterable[bytes], group: int = 0) -> int:
     """Write a new backup; return the bytes of its payload. After an error nothing is left.
 
     Raises:
@@ -52,10 +65,10 @@ def create(file: Path, head: BackupHead, chunks: Iterable[bytes]) -> int:
         BadInput, CorruptData: what was written is not a whole backup.
         NameTaken: another file has taken its name.
     """
-    return create_with(file, lambda out: write_backup(out, head, chunks))
+    return create_with(file, lambda out: write_backup(out, head, chunks), group)
 
 
-def create_with(file: Path, write: Callable[[BinaryIO], int]) -> int:
+def create_with(file: Path, write: Callable[[BinaryIO], int], group: int = 0) -> int:
     """``create`` with any writer; returns what that does."""
     descriptor, name = tempfile.mkstemp(".part", f".{file.name}.", file.parent)
     part = Path(name)
@@ -64,8 +77,8 @@ def create_with(file: Path, write: Callable[[BinaryIO], int]) -> int:
             size = write(out)
             out.flush()
             sync(descriptor)
-        if group := verify(part):  # it was founded a moment ago
-            raise BadInput(str(file), 0, f"the cluster has become group {group}; save again")
+        if (found := verify(part)) != group:  # it was founded a moment ago
+            raise BadInput(str(file), 0, f"the cluster has become group {found}; save again")
         try:
             os.link(part, file)  # unlike a rename, it fails if the name is taken
         except OSError:

@@ -105,10 +105,11 @@ def command(
             raise UsageError(
                 f"{file} holds only group {only} of several. Restored alone, it would forget "
                 "transactions and owners of paths that the other groups remember. Use a backup "
-                "of all groups"
+                "of all groups, or copy from this one with `quorate import --from-backup`"
             )
         with file.open("rb") as checked:
-            _, chunks = read_backup(checked, str(file))
+            head, chunks = read_backup(checked, str(file))
+            _check_clock(head)
             incarnation = before_era_after(newest_in_snapshot(with_data(chunks, file)))
         with file.open("rb") as checked:
             if has_policy(split_header(read_backup(checked, str(file))[1])[2]):
@@ -163,6 +164,16 @@ def restore_member(
     source = Source(origin, head.meta, revived, incarnation=incarnation)
     make_directory(data, new, source)
     return head
+
+
+def _check_clock(head: BackupHead) -> None:
+    """The date in a rewound backup is no bound for the fences that the cluster gave afterwards."""
+    now = datetime.now(UTC).isoformat(timespec="seconds")
+    if now < head.rewound_at:
+        raise UsageError(
+            f"this machine's clock says {now}, but the backup was rewound at {head.rewound_at}. "
+            "Correct the clock, or wait: new fences are derived from it, and could repeat old ones"
+        )
 
 
 def _warn(head: BackupHead) -> None:

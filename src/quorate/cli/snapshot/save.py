@@ -6,7 +6,6 @@ into a new file (``files.py``).
 
 from __future__ import annotations
 
-import os
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -127,20 +126,13 @@ def _save_groups(
 
 
 def _check_target(file: Path, keep: int | None) -> None:
-    if str(file) == "-":
-        raise UsageError(
-            "a backup is not written to standard output, because it is read back and verified: "
-            "name a file instead of -, and copy or compress that"
-        )
     if keep is not None:
         if not file.is_dir():
             raise UsageError(f"--keep needs a directory that exists, and {file} is none")
     elif file.is_dir():
         raise UsageError(f"{file} is a directory; name a new file, or pass --keep N")
-    elif os.path.lexists(file):
-        raise UsageError(f"{file} exists; name a new file")
-    elif not file.parent.is_dir():
-        raise UsageError(f"there is no directory {file.parent} for {file.name}")
+    else:
+        files.check_new(file)
 
 
 def _begin(node: Node, nodes: list[Node], deadline: float, *, stale: bool) -> int:

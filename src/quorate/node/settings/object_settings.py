@@ -52,6 +52,11 @@ def _parse_list(pattern: str, what: str, text: str) -> tuple[str, ...]:
     return items
 
 
+def parse_skipped_calls(text: str) -> tuple[str, ...]:
+    """The ids in a list."""
+    return _parse_list("[0-9a-f]{12}", "the id of a call; copy it from the log of a node", text)
+
+
 OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
     Setting(
         "objects",
@@ -70,7 +75,7 @@ OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
     ),
     Setting(
         "skip_calls",
-        partial(_parse_list, "[0-9a-f]{12}", "the id of a call; copy it from the log of a node"),
+        parse_skipped_calls,
         "none",
         "ID,...",
         "Commands from below feature level 3 that never return, as the log names them; the same on "

@@ -1,0 +1,217 @@
+"""What ``snapshot rewind`` and ``log find`` read: a node's directory, and perhaps a backup."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from operator import attrgetter
+from pathlib import Path
+from typing import Any
+
+import click
+
+from quorate.cli.live import bar
+from quorate.cli.options import naming
+from quorate.cli.progress import Progress
+from quorate.cli.snapshot import bundle
+from quorate.consensus.entry import ANY_INDEX
+from quorate.errors import CorruptData, DiskFailed, StorageError, UsageError
+from quorate.node.classes.environment import Environment
+from quorate.node.classes.kept_code import KeptClasses
+from quorate.node.settings.object_settings import parse_classes, parse_skipped_calls
+from quorate.objects.host import Host
+from quorate.replication.log_state import LEVEL_WITH_RUNNERS
+from quorate.service.rewind import BEGINNING, Base, Rewind, Until, base_of, commit_in
+from quorate.storage.backup import STALE, BackupHead, read_backup
+from quorate.storage.code_folder import CodeFolder
+from quorate.storage.history import History
+from quorate.storage.identity import Identity, load_identity
+from quorate.storage.read_only import ReadOnlyDisk
+from quorate.storage.record import Stamp
+from quorate.storage.settings import StorageSettings
+from quorate.storage.snapshot import SnapshotStore
+
+_EPOCH = datetime.fromtimestamp(0, UTC)
+_MILLISECOND = timedelta(milliseconds=1)
+
+
+def read_until(_: click.Context, __: click.Parameter, text: str | None) -> Until:
+    """The callback of ``--until``."""
+    if text is None:
+        return Until()
+    try:
+        if not text.isdigit():
+            date = datetime.fromisoformat(text).astimezone(UTC)
+            return Until(date_ms=(date - _EPOCH) // _MILLISECOND)
+        if 0 < int(text) < ANY_INDEX:
+            return Until(last=int(text))
+    except (ValueError, OverflowError, OSError):
+        pass
+    raise UsageError(
+        f"--until: {text!r} is neither the index of an entry, from 1, nor a date such as "
+        "2027-01-04T09:12:00Z"
+    )
+
+
+def format_date(date_ms: int, timespec: str = "milliseconds") -> str:
+    """In UTC, as ``--until`` takes it."""
+    return (_EPOCH + date_ms * _MILLISECOND).isoformat(timespec=timespec)
+
+
+def describe_until(until: Until) -> str:
+    """The point, for messages."""
+    return f"entry {until.last}" if until.last < ANY_INDEX else format_date(until.date_ms)
+
+
+def class_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The settings of a node that decide how calls in its log are applied."""
+    function = click.option(
+        "--skip-calls", default="", metavar="ID,...", help="The calls that the nodes have skipped."
+    )(function)
+    return click.option(
+        "--objects",
+        default="",
+        metavar="MODULE:CLASS,...",
+        help="Replicated classes, if the directory does not keep their code.",
+    )(function)
+
+
+@contextmanager
+def reading(directory: Path) -> Iterator[Progress]:
+    """Show progress, and treat a failure of the directory as bad input."""
+    try:
+        with Progress(quiet=False) as progress:
+            yield progress
+    except StorageError as error:
+        raise UsageError(f"{directory}: {error}") from None
+
+
+class Past:
+    """Surveys the log, once it is known to be of the backup's cluster.
+
+    Attributes:
+        directory: the node's, also if that of its machine was given.
+        make_host: gives a tree the node's classes.
+    """
+
+    def __init__(
+        self, directory: Path, backup: Path | None, objects: str, skipped: str, progress: Progress
+    ) -> None:
+        self.directory = directory = _of_node(directory)
+        self._progress = progress
+        with naming("--skip-calls"):
+            calls = parse_skipped_calls(skipped)
+        with naming("--objects"):
+            classes = parse_classes(objects)
+        kept = KeptClasses(directory, is_program=False)
+        self.make_host = partial(Host, classes, calls, kept.find)
+        self._disk = disk = ReadOnlyDisk(directory, may_be_used=True)
+        identity = load_identity(disk)
+        if identity is None:
+            raise UsageError(f"{directory} is no data directory; name the --data of a node")
+        if not identity.is_founded:
+            raise UsageError(f"the node of {directory} has never served; use one that has")
+        self.identity: Identity = identity
+        self.backup = None if backup is None else self._open_backup(backup)
+        archive = directory / "archive"
+        self.history = History(
+            disk,
+            ReadOnlyDisk(archive, may_be_used=True) if archive.is_dir() else None,
+            Stamp(identity.files_id, identity.directory_id, identity.node_id),
+            commit_in if identity.peers else attrgetter("index"),  # a single node commits alone
+        )
+        self.history.survey(
+            self.backup.meta.index if self.backup else 0, partial(self._show, "files checked")
+        )
+        if self.history.is_withheld:
+            raise UsageError(f"{directory} is of a witness, which holds no data; use another node")
+
+    def _open_backup(self, file: Path) -> Base:
+        own, group = self.identity.cluster_id.hex(), 0
+        if bundle.is_bundle(file):
+            groups = bundle.manifest_of(file)["groups"]
+            group = next((it for it in groups if groups[it]["cluster_id"] == own), min(groups))
+
+        def chunks() -> Iterator[bytes]:
+            with _read(file, group) as (_, payload):
+                yield from payload
+
+        with _read(file, group) as (head, _):
+            if head.cluster_id != own:
+                found = "has no such group" if group else f"is of cluster {head.cluster_id}"
+                raise UsageError(
+                    f"{self.directory} has the log of cluster {own}, and {file} {found}. A restore "
+                    "or a recovery begins a new cluster: use a backup of that one, or none"
+                )
+            if head.rewound_at and head.freshness == STALE:
+                raise UsageError(f"{file} may hold entries that were never committed; use another")
+            return base_of(str(file), head.meta, chunks)
+
+    def own_bases(self) -> list[Base]:
+        """The empty tree and the directory's snapshots, oldest first."""
+        store = SnapshotStore(self._disk, self.identity.files_id, StorageSettings())
+        bases = [BEGINNING]
+        for _, _, name in reversed(store.candidates()):
+            try:
+                meta = store.load(name)
+                bases.append(base_of(str(self.directory / name), meta, partial(store.open, meta)))
+            except CorruptData:
+                self.warn(f"{self.directory / name} is damaged, and is not used")
+            except DiskFailed:
+                if name in self._disk.names():  # else the node has just replaced it
+                    raise
+        return bases
+
+    def check_backup(self, until: Until) -> None:
+        """Refuse a backup that is too new."""
+        if (base := self.backup) and not base.precedes(until):
+            raise UsageError(
+                f"{base.name} holds everything up to entry {base.meta.index} of "
+                f"{format_date(base.date_ms)}, which is after {describe_until(until)}; use an "
+                "older backup"
+            )
+
+    def run(self, rewind: Rewind, until: Until) -> Iterator[None]:
+        """``Rewind.run``, with progress and with warnings about objects."""
+        first, last = rewind.index, min(rewind.reach, until.last)
+        has_run_calls, state = False, rewind.tree.state
+        for _ in rewind.run(until):
+            has_run_calls |= bool(state.objects) and state.level < LEVEL_WITH_RUNNERS
+            if rewind.index % 64 == 0:
+                self._show("entries applied", rewind.index - first, last - first)
+            yield
+        code = CodeFolder(self.directory)
+        if has_run_calls and (earlier := Environment(code, is_new=False).earlier):
+            self.warn(f"objects may differ from the cluster's, which ran their calls on {earlier}")
+        for path in rewind.tree.host.doubts:
+            self.warn(f"the object {path.decode()} may differ from the cluster's")
+
+    def warn(self, text: str) -> None:
+        """Print a warning above the progress."""
+        self._progress.say(f"warning: {text}")
+
+    def _show(self, what: str, done: int, total: int) -> None:
+        self._progress.update(lambda: f"{bar(done, total)} {done:,} of {total:,} {what}")
+
+
+@contextmanager
+def _read(file: Path, group: int) -> Iterator[tuple[BackupHead, Iterator[bytes]]]:
+    if group:
+        with bundle.read_group(file, group) as found:
+            yield found
+    else:
+        with file.open("rb") as stream:
+            yield read_backup(stream, str(file))
+
+
+def _of_node(directory: Path) -> Path:
+    """A machine's directory has one for each of its nodes."""
+    nodes = sorted(each for each in directory.glob("group-*-node-*") if each.is_dir())
+    if len(nodes) > 1:
+        raise UsageError(
+            f"{directory} is a machine's directory. Name the one of the group that owned the path "
+            f"(`quorate groups show`): {', '.join(map(str, nodes))}"
+        )
+    return nodes[0] if nodes else directory

@@ -1,0 +1,217 @@
+"""Finds who changed a subtree, while a rewind applies the log (``quorate log find``).
+
+Changes are taken from the tree's watch events, and from the audit trail where there is no event.
+So a request that was refused, undone or answered from a stored reply is never reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from quorate.objects.host import Host
+from quorate.protocol.shards import is_within
+from quorate.protocol.zookeeper import EventType
+from quorate.service.audit_trail import AuditingTree
+from quorate.tree.acl import Acl, Identities
+from quorate.tree.group.ledger import Prepared
+from quorate.tree.paths import ROOT, parent_of
+from quorate.tree.table import DEFAULT_PACKING
+from quorate.tree.watch_events import NullWatches
+
+PAUSE_MS: Final = 2_000
+"""A longer pause ends a series."""
+NEWEST: Final = 20
+LARGEST: Final = 10
+"""So many series of each kind are kept: routine changes must not hide a large delete."""
+
+DELETED: Final = "deleted"
+_KINDS: Final = {
+    int(EventType.CREATED): "created",
+    int(EventType.DELETED): DELETED,
+    int(EventType.DATA_CHANGED): "changed",
+}
+
+
+class Series:
+    """Changes of one kind by one session, without a pause.
+
+    Attributes:
+        number: rises with the order in which they began.
+        path: the lowest one that has them all at or below it.
+        session_id: 0 if the cluster made them.
+    """
+
+    def __init__(
+        self, number: int, kind: str, path: bytes, session_id: int, identities: Identities
+    ) -> None:
+        self.number = number
+        self.kind = kind
+        self.path = path
+        self.session_id = session_id
+        self.identities = identities
+        self.count = self.first_index = self.last_index = self.first_ms = self.last_ms = 0
+
+
+class Findings:
+    """Sums up the changes at and below ``top``.
+
+    Attributes:
+        total: the number of series, with those that were dropped.
+    """
+
+    def __init__(self, top: bytes) -> None:
+        self.top = top
+        self.total = 0
+        self._open: dict[tuple[str, int], Series] = {}  # the least recently changed is first
+        self._ended: dict[str, list[Series]] = {}
+        self._of_entry: list[tuple[str, bytes, int, Identities]] = []
+
+    def add(self, kind: str, path: bytes, session_id: int, identities: Identities) -> None:
+        """Note a change by the entry that is being applied."""
+        if _has(self.top, path):
+            self._of_entry.append((kind, path, session_id, identities))
+
+    def end_entry(self, index: int, date_ms: int) -> None:
+        """That entry had this index and date."""
+        while self._open:
+            key = next(iter(self._open))
+            if abs(date_ms - self._open[key].last_ms) <= PAUSE_MS:
+                break
+            self._end(self._open.pop(key))
+        for kind, path, session_id, identities in self._of_entry:
+            series = self._open.pop((kind, session_id), None)
+            if series is None:
+                self.total += 1
+                series = Series(self.total, kind, path, session_id, identities)
+                series.first_index, series.first_ms = index, date_ms
+            series.count += 1
+            series.last_index, series.last_ms = index, date_ms
+            while not _has(series.path, path):
+                series.path = parent_of(series.path)
+            if path == self.top:  # so a search for one znode lists each of its changes
+                self._end(series)
+            else:
+                self._open[kind, session_id] = series
+        self._of_entry.clear()
+
+    def finish(self) -> list[Series]:
+        """The series that were kept, oldest first."""
+        while self._open:
+            self._end(self._open.popitem()[1])
+        return sorted([each for kept in self._ended.values() for each in kept], key=_number)
+
+    def _end(self, series: Series) -> None:
+        kept = self._ended.setdefault(series.kind, [])
+        kept.append(series)
+        if len(kept) > NEWEST + LARGEST:
+            kept.sort(key=_number)
+            kept.remove(min(kept[:-NEWEST], key=_count))
+
+
+def _number(series: Series) -> int:
+    return series.number
+
+
+def _count(series: Series) -> int:
+    return series.count
+
+
+def _has(top: bytes, path: bytes) -> bool:
+    return top == ROOT or is_within(path, top)
+
+
+class _AllEvents(NullWatches):
+    """Watches the whole tree, and blames ``author``; a ``cause`` replaces the kind of event."""
+
+    def __init__(self, findings: Findings) -> None:
+        super().__init__()
+        self.recursive[ROOT] = None
+        self.findings = findings
+        self.author: tuple[int, Identities] = (0, ())
+        self.cause = ""
+
+    def fire(
+        self,
+        table: Mapping[bytes, Any],  # noqa: ARG002 - only one is watched
+        event_type: int,
+        path: bytes,
+        zxid: int,  # noqa: ARG002 - the signature of an ``EventSink``
+        acl: Acl,  # noqa: ARG002 - likewise
+    ) -> None:
+        if event_type in _KINDS:
+            kind = self.cause or _KINDS[event_type]
+            self.findings.add(kind, path, self.author[0], self.author[1])
+
+
+class SearchedTree(AuditingTree):
+    """A tree that tells ``findings`` of its changes, and of who made them."""
+
+    __slots__ = ("_events",)
+
+    def __init__(self, host: Host, findings: Findings) -> None:
+        events = _AllEvents(findings)
+        super().__init__(
+            events, exists_needs_read=True, host=host, packing=DEFAULT_PACKING, with_data=False
+        )
+        self._events = events
+
+    def apply_frames(
+        self,
+        session_id: int,
+        owner: tuple[int, int, int],
+        frames: bytes,
+        time_ms: int,
+        out: list[bytes] | None,
+    ) -> tuple[int, bytes] | None:
+        """Apply them one by one, since a ``finish`` among them has another author."""
+        at = 0
+        blocked: tuple[int, bytes] | None = None
+        while at < len(frames) and blocked is None:
+            stop = at + 4 + int.from_bytes(frames[at : at + 4], "big")
+            self._blame(session_id, "")
+            blocked = super().apply_frames(session_id, owner, frames[at:stop], time_ms, out)
+            if blocked is None:
+                at = stop
+        self._blame(0, "")
+        return None if blocked is None else (at, blocked[1])
+
+    def expire_session(self, session_id: int) -> bool:
+        """Report its ephemeral znodes as expired."""
+        self._blame(session_id, "expired")
+        has_ended = super().expire_session(session_id)
+        self._blame(0, "")
+        return has_ended
+
+    def reap(self, path: bytes, time_ms: int) -> bool:
+        """Report the znode as reaped."""
+        self._blame(0, "reaped")
+        is_reaped = super().reap(path, time_ms)
+        self._blame(0, "")
+        return is_reaped
+
+    def _blame(self, session_id: int, cause: str) -> None:
+        session = self.sessions.get(session_id)
+        self._events.author = (session_id, () if session is None else session.identities)
+        self._events.cause = cause
+
+    def _finished_by(self, body: bytes) -> Prepared | None:
+        prepared = super()._finished_by(body)
+        if prepared is not None:
+            self._events.author = (prepared.session_id, prepared.identities)
+        return prepared
+
+    def _note(
+        self,
+        changes: list[tuple[str, bytes, bytes]],
+        date_ms: int,  # noqa: ARG002 - ``end_entry`` has it
+        session_id: int,
+        identities: Identities,
+    ) -> None:
+        findings = self._events.findings
+        for operation, path, _ in changes:
+            if operation == "set_acl":
+                findings.add("acl", path, session_id, identities)
+            elif operation == "hand_over":
+                moved = findings.top if _has(path, findings.top) else path
+                findings.add("moved", moved, session_id, identities)
