@@ -69,7 +69,7 @@ class Findings:
 
     def add(self, kind: str, path: bytes, session_id: int, identities: Identities) -> None:
         """Note a change by the entry that is being applied."""
-        if _has(self.top, path):
+        if is_within(path, self.top):
             self._of_entry.append((kind, path, session_id, identities))
 
     def end_entry(self, index: int, date_ms: int) -> None:
@@ -87,7 +87,7 @@ class Findings:
                 series.first_index, series.first_ms = index, date_ms
             series.count += 1
             series.last_index, series.last_ms = index, date_ms
-            while not _has(series.path, path):
+            while not is_within(path, series.path):
                 series.path = parent_of(series.path)
             if path == self.top:  # so a search for one znode lists each of its changes
                 self._end(series)
@@ -115,10 +115,6 @@ def _number(series: Series) -> int:
 
 def _count(series: Series) -> int:
     return series.count
-
-
-def _has(top: bytes, path: bytes) -> bool:
-    return top == ROOT or is_within(path, top)
 
 
 class _AllEvents(NullWatches):
@@ -213,5 +209,5 @@ class SearchedTree(AuditingTree):
             if operation == "set_acl":
                 findings.add("acl", path, session_id, identities)
             elif operation == "hand_over":
-                moved = findings.top if _has(path, findings.top) else path
+                moved = findings.top if is_within(findings.top, path) else path
                 findings.add("moved", moved, session_id, identities)

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from quorate.consensus.entry import ANY_INDEX, Entry, EntryKind
 from quorate.errors import DiskFailed, Unreadable, UsageError
+from quorate.storage.archive import ARCHIVE_NAME
 from quorate.storage.disk import Disk, File
 from quorate.storage.log_reader import read_groups
 from quorate.storage.record import (
@@ -97,7 +98,7 @@ class History:
             after = following.header if following else None
             if segment.header is None:
                 self._note_gap(segment.problem)
-            elif after and segment.header.next_index <= after.next_index <= since:
+            elif after and after.next_index <= since:
                 self._note_gap()
             else:
                 self._survey_segment(segment, following)
@@ -106,16 +107,16 @@ class History:
 
     def _list(self) -> list[_Segment]:
         """Oldest first. They are found newest first, so all but the last one are complete."""
-        found: dict[object, _Segment] = {}
+        found: dict[int, _Segment] = {}
         for disk in self._disks:
             for number in reversed(segment_numbers(disk)):
                 may_be_spare = not found and disk is self._disks[0]
                 if segment := self._identify(disk, number, may_be_spare=may_be_spare):
-                    found.setdefault(segment.header or segment.name, segment)
-        return list(found.values())[::-1]
+                    found.setdefault(number, segment)
+        return [found[number] for number in sorted(found)]
 
     def _identify(self, disk: Disk, number: int, *, may_be_spare: bool) -> _Segment | None:
-        name = ("" if disk is self._disks[0] else "archive/") + segment_name(number)
+        name = ("" if disk is self._disks[0] else f"{ARCHIVE_NAME}/") + segment_name(number)
         file = _open_if_there(disk, number)
         if file is None:
             return None

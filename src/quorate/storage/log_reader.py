@@ -69,8 +69,8 @@ def first_hard_state(disk: Disk, stamp: Stamp) -> bytes | None:
 
 def first_batch(file: File, key: int, offset: int) -> Entry | None:
     """The first batch of a segment from the group at ``offset`` on; 0: from its first group."""
-    for records in _groups(file, key, offset or SEGMENT_HEADER_BYTES, None):
-        for entry in _live_entries(records, 0, None):
+    for group in read_groups(file, key, offset or SEGMENT_HEADER_BYTES):
+        for entry in _live_entries(group.records, 0, None):
             if entry.kind == EntryKind.BATCH:
                 return entry
     return None

@@ -186,7 +186,7 @@ def test_a_team_comes_and_goes(quorate: Installation) -> None:
         assert access("user", "remove", "a")["changes"] == ["remove user a"]
 
 
-@runs("serve", "status", "log inspect", "log verify", "replay")
+@runs("serve", "status", "log inspect", "log verify", "log find", "snapshot rewind", "replay")
 def test_a_cluster_keeps_its_data_through_kills(quorate: Installation) -> None:
     """Znodes and objects return from a snapshot and the log; the files and the recording check."""
     objects = ("--objects", str(quorate.directory / "shop.py:Stock"))
@@ -217,6 +217,9 @@ def test_a_cluster_keeps_its_data_through_kills(quorate: Installation) -> None:
         assert first.terminate(PATIENCE) == 0
     assert quorate.json("log", "inspect", first.data)["identity"]["node_id"] == first.node_id
     assert quorate.json("log", "verify", first.data)["verdict"] == "good"
+    (found,) = quorate.json("log", "find", first.data, "/in-log")["changes"]
+    point = ("--log", first.data, "--until", found["until"], "--to", "rewound")
+    assert quorate.json("snapshot", "rewind", *point)["index"] == found["first_index"] - 1
     replayed = quorate.json("replay", first.directory / "recording", *objects)
     assert replayed["matches"]
     assert replayed["spans"][-1]["is_digest_compared"]

@@ -24,6 +24,7 @@ from quorate.node.settings.object_settings import parse_classes, parse_skipped_c
 from quorate.objects.host import Host
 from quorate.replication.log_state import LEVEL_WITH_RUNNERS
 from quorate.service.rewind import BEGINNING, Base, Rewind, Until, base_of, commit_in
+from quorate.storage.archive import ARCHIVE_NAME
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.history import History
@@ -115,7 +116,7 @@ class Past:
             raise UsageError(f"the node of {directory} has never served; use one that has")
         self.identity: Identity = identity
         self.backup = None if backup is None else self._open_backup(backup)
-        archive = directory / "archive"
+        archive = directory / ARCHIVE_NAME
         self.history = History(
             disk,
             ReadOnlyDisk(archive, may_be_used=True) if archive.is_dir() else None,
