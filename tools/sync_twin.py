@@ -16,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 SOURCE = ROOT / "src" / "quorate" / "client"
 RECIPES = sorted(f"recipes/{path.name}" for path in (SOURCE / "recipes").glob("*.py"))
-NAMES = ("client.py", "snapshot.py", "transaction.py", "watch.py", *RECIPES)
+NAMES = ("client.py", "feed.py", "snapshot.py", "transaction.py", "watch.py", *RECIPES)
 HEAD = "# Written by tools/sync_twin.py from client/{name}: change that one.\n"
 
 RULES = (
@@ -34,7 +34,7 @@ RULES = (
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (
-        r"\bquorate\.client\.(caller|client|engine|job_worker|recipes|snapshot|transaction|watch)\b",
+        r"\bquorate\.client\.(caller|client|engine|feed|job_worker|recipes|snapshot|transaction|watch)\b",
         r"quorate.client.sync.\1",
     ),
     (r"\bas many tasks\b", "as many threads"),

@@ -7,7 +7,7 @@ fails. Give it one for each way in which a node handles it, with arguments that 
 from typing import NamedTuple
 
 from quorate.objects.wire import DESCRIBE, FORGET, REQUEST_HEAD, WITHDRAW
-from quorate.protocol import cut_turns, cuts, extensions, groups, merging, moves
+from quorate.protocol import cut_turns, cuts, extensions, feeds, groups, merging, moves
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.access import ANY_OLDER, Grant, Policy, Question, encode_policy
 from quorate.protocol.directory import Servers, encode_directory
@@ -127,6 +127,8 @@ def _at_path(path, scene):
         Op.RELAY: [name + never + merging.encode_deltas(it) + none for it in ([], [delta])],
         Op.LIST: [name + text(b""), name + text(groups.STAT_CURSOR)],
         Op.COUNT: [name],
+        Op.START_FEEDS: [name],
+        Op.FEED: [name + feeds.QUESTION.pack(1, 1, it, b"", 0) for it in (feeds.CLOSING, 0)],
         Op.CLAIM: [never + none + encode_strings([path])],
         Op.RESHARD: [
             *(moves.encode_reshard(path, moves.Reshard(target)) for target in targets),

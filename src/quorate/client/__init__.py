@@ -16,6 +16,7 @@ same without ``await``. docs/client.md has a tutorial and a reference.
 from quorate.client.client import Client
 from quorate.client.connecting import connect
 from quorate.client.errors import *
+from quorate.client.feed import Feed
 from quorate.client.naming import escape
 from quorate.client.placement import Groups
 from quorate.client.recipes.barrier import Barrier
@@ -39,6 +40,7 @@ from quorate.client.values import (
     READ_ACL,
     Acl,
     AclEntry,
+    Batch,
     Contender,
     Created,
     Event,
@@ -62,6 +64,7 @@ __all__ = [
     "AuthFailed",
     "BadVersion",
     "Barrier",
+    "Batch",
     "Cache",
     "CallFailed",
     "Changes",
@@ -79,6 +82,7 @@ __all__ = [
     "EventKind",
     "ExpiredBefore",
     "ExpiredMeanwhile",
+    "Feed",
     "Groups",
     "Handle",
     "Hold",

@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeVar
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import Effects, SessionSettings
+from quorate.client.core.feed import FeedCore
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.lease import LOOKS_MIN
 from quorate.client.core.participant import Participant, Stage
@@ -164,6 +165,7 @@ class Driver(Environment, ABC):
         closer: the holder whose block has closed the client; that block's exit calls ``stop``.
         on_connection: is called for each new connection, before anything is sent on it.
         actors: this client's ``DriverHost`` once it has used actors.
+        feeds: its ``FeedHost`` once it has opened a feed.
     """
 
     CANCELLED: ClassVar[type[BaseException]]
@@ -178,6 +180,7 @@ class Driver(Environment, ABC):
         self.closer: ContenderCore | None = None
         self.on_connection: Callable[[], object] | None = None
         self.actors: Any = None
+        self.feeds: Any = None
         self._pid = 0
         self._replicas: Replicas | None = None
         self._rotation = None if settings.login is None else Rotation(settings.login)
@@ -397,14 +400,18 @@ class Driver(Environment, ABC):
     async def wait_for_item(self, inbox: Inbox[Any], due_ms: int | None) -> None:
         """Wait until the inbox has an item or is closed; raise ``TimedOutBefore`` at ``due_ms``."""
         while not inbox.items and not inbox.is_over:
-            if inbox.waiter is not None:
-                raise UsageError("another caller is waiting on this iterator; create a second one")
-            inbox.waiter = self._callers_loop().create_future()
-            try:
-                if not await self._wait_for(inbox.waiter, due_ms):
-                    raise TimedOutBefore("nothing changed within timeout_ms")
-            finally:
-                inbox.waiter = None
+            if not await self.wait_for_wake(inbox, due_ms):
+                raise TimedOutBefore("nothing changed within timeout_ms")
+
+    async def wait_for_wake(self, inbox: Inbox[Any], due_ms: int | None) -> bool:
+        """Wait for ``wake_reader``; return False if ``due_ms`` comes first."""
+        if inbox.waiter is not None:
+            raise UsageError("another caller is waiting on this iterator; create a second one")
+        inbox.waiter = self._callers_loop().create_future()
+        try:
+            return await self._wait_for(inbox.waiter, due_ms)
+        finally:
+            inbox.waiter = None
 
     async def _wait_for(self, future: Any, due_ms: int | None) -> bool:
         """Wait for a future; return False if ``due_ms`` comes first."""
@@ -652,15 +659,18 @@ class Driver(Environment, ABC):
         inbox.is_armed = True
 
     def forget(self, inbox: Inbox[Any]) -> None:
-        """Close an inbox and end its watch or its subscription to states. Thread-safe."""
+        """Close an inbox and end its watch, feed or subscription to states. Thread-safe."""
         if self._loop is not None and not self.is_forked:
             with suppress(RuntimeError):  # the loop is closed: nothing to clean up
                 self._loop.call_soon_threadsafe(partial(self._forget, inbox))
 
     def _forget(self, inbox: Inbox[Any]) -> None:
         inbox.is_over = True
-        _wake(inbox)
-        if not isinstance(inbox, WatchInbox):
+        wake_reader(inbox)
+        if isinstance(inbox, FeedCore):
+            if self.feeds is not None:
+                self.feeds.remove(inbox)
+        elif not isinstance(inbox, WatchInbox):
             if inbox in self._listeners:
                 self._listeners.remove(inbox)
         else:
@@ -755,21 +765,23 @@ class Driver(Environment, ABC):
             for listener in self._listeners:
                 listener.items.append(state)
                 listener.is_over = state is State.CLOSED
-                _wake(listener)
+                wake_reader(listener)
         for inbox in woken:
-            _wake(inbox)
+            wake_reader(inbox)
         for participant in changed:
             for observe in list(participant.observers):
                 observe()
         if finished:
             self._finish(finished)
+        if self.feeds is not None:
+            self.feeds.follow(core, is_cut_off=hang_up or endpoint is not None)
         if (states or changed or endpoint is not None) and not core.settings.is_relay:
             self._logs[core].report(core, states, changed)
 
     def _report_refusal(self, core: SessionCore) -> None:
         for states in self._opening:
             self._opening[states], states.is_over = core.refusal, True
-            _wake(states)
+            wake_reader(states)
         if self.actors is not None:
             self.actors.on_refusal(core.refusal)
         self._logs[core].report(core, [], [])
@@ -896,7 +908,8 @@ def _is_decided(participant: Participant) -> bool:
     return participant.was_granted or _is_out(participant)
 
 
-def _wake(inbox: Inbox[Any]) -> None:
+def wake_reader(inbox: Inbox[Any]) -> None:
+    """End the wait of whoever reads this inbox."""
     if inbox.waiter is not None:
         _resolve(inbox.waiter, is_woken=True)
 

@@ -70,6 +70,20 @@ class Znode(NamedTuple):
         return self.stat.version
 
 
+class Batch(NamedTuple):
+    """What a feed yields: the changes of one transaction, or a whole subtree.
+
+    Attributes:
+        znodes: by path; None for one that was deleted.
+        cursor: pass it as ``after`` to continue behind this batch. It is opaque text.
+        is_reset: ``znodes`` is the whole subtree, and replaces all that came before.
+    """
+
+    znodes: dict[str, Znode | None]
+    cursor: str
+    is_reset: bool
+
+
 class Created(str):
     """The path of a new znode: a ``str`` that also carries its Stat.
 

@@ -95,6 +95,9 @@ class OpCode(IntEnum):
     SET_ACCESS = 0x71750090
     GET_ACCESS = 0x71750091
     MAY_HOLD = 0x717500A0  # quorate extension: the node grants a lock, see lock_grants.py
+    # quorate extensions for feeds, see feeds.py
+    FEED = 0x717500B0
+    START_FEEDS = 0x717500BF
 
 
 WRITES: Final = frozenset(
@@ -128,6 +131,7 @@ WRITES: Final = frozenset(
         OpCode.END_TURN,
         OpCode.EXCHANGE,
         OpCode.SET_ACCESS,
+        OpCode.START_FEEDS,
     }
 )
 """Requests that go through the log."""
@@ -155,6 +159,7 @@ READS: Final = frozenset(
         OpCode.CHANGES,
         OpCode.MAY_HOLD,
         OpCode.GET_ACCESS,
+        OpCode.FEED,
     }
 )
 """Requests that one replica answers from its own tree."""

@@ -78,6 +78,9 @@ LEVEL_WITH_LONG_CUTS: Final = 3
 LEVEL_WITH_RECONCILING: Final = 3
 """Groups have doubts about their maps, and reconcile them."""
 
+LEVEL_WITH_FEEDS: Final = 3
+"""From this level on, a client may have the nodes keep their recent changes (``tree/feeds.py``)."""
+
 LEVEL_WITH_MARKS: Final = 3
 """From this level on, the log records what each member has acknowledged (``marks.py``)."""
 

@@ -25,6 +25,7 @@ from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
 from quorate.service.turn_budget import TurnBudget
 from quorate.tree.commit_wait import CommitWait
+from quorate.tree.feeds import Feeds
 from quorate.tree.queries import Query
 from quorate.tree.watches import ClientWatches
 from quorate.tree.work import REQUEST_WORK
@@ -54,6 +55,7 @@ class Connections:
         settings: ServiceSettings,
         submissions: Submissions,
         watches: ClientWatches,
+        feeds: Feeds,
         reconfigurations: Reconfigurations,
         lock_waits: LockWaits,
         budget: TurnBudget,
@@ -73,6 +75,7 @@ class Connections:
         self._settings = settings
         self._submissions = submissions
         self._watches = watches
+        self._feeds = feeds
         self._reconfigurations = reconfigurations
         self._to_close: list[Client] = []  # to be closed at the end of the turn
         self._full: list[Client] = []  # filled their output this turn
@@ -268,6 +271,7 @@ class Connections:
             client.out[:] = self._take_ready(client, client.queries)
             client.queries = None
             self.dirty.append(client)
+        self._feeds.drop(client)
         work = self.budget.work
         work.left -= REQUEST_WORK * self._watches.drop(client, max(0, work.left) // REQUEST_WORK)
 

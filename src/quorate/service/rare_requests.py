@@ -166,6 +166,7 @@ class RareRequests:
         self._group.tell_scope(client)
         client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.OK, confirmation))
         tell_withheld_events(client, self._tree, self._watches)
+        self._tree.feeds.note_login(client)
 
     def _answer_reconfig(self, client: Client, frame: bytes, session: Session) -> None:
         """Forward a ``reconfig`` to the leader, or answer it with its outcome."""

@@ -85,9 +85,10 @@ class ClientService(RequestHandler):
         self.settings = settings
         self.now_ms = 0
         self.watches = watches = ClientWatches(
-            settings.watches_per_connection_max, settings.watches_max
+            settings.watches_per_connection_max, settings.watches_max, settings.feed_bytes_max
         )
         self.tree = tree = make_tree(watches, settings) if tree is None else tree
+        tree.feeds.reply_bytes_max = settings.reply_bytes_max
         self.authenticator = authenticator = Authenticator(settings, random_bytes, tree.state.gate)
         self.reconfigurations = reconfigs = Reconfigurations(is_allowed=settings.reconfigurable)
         self.members = ConfigZnodeWriter(random_bytes, settings)
@@ -96,7 +97,9 @@ class ClientService(RequestHandler):
         self.data_cap = DataCap(tree.state, room)
         self._lock_waits = waits = LockWaits(tree)
         self._budget = budget = TurnBudget(tree.state, settings.turn_work_max)
-        connections = Connections(self, settings, log, watches, reconfigs, waits, budget)
+        connections = Connections(
+            self, settings, log, watches, tree.feeds, reconfigs, waits, budget
+        )
         self.connections = connections
         self.group = group = GroupMember(node_id, incarnation, settings, tree, connections)
         read_only = ReadOnlyMode(node_id, incarnation, random_bytes, is_allowed=settings.read_only)
@@ -316,6 +319,8 @@ class ClientService(RequestHandler):
             sweep_views(self._state, now_ms)
         if self._state.replies.listings.size_bytes:
             self._state.replies.listings.tick(now_ms)
+        if self.tree.feeds.live:
+            self.tree.feeds.tick(now_ms)
         if self.watches.unswept:
             self.watches.sweep()
         if self.data_cap.waiting:

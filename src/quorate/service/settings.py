@@ -15,6 +15,7 @@ from quorate.protocol.four_letter import ALLOWED_WORDS
 from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX
 from quorate.service.session_clock import BUCKET_MS
+from quorate.tree.feed_ring import RING_BYTES_MAX
 from quorate.tree.table import DEFAULT_PACKING, Packing
 from quorate.tree.watches import WATCHES_MAX
 from quorate.tree.work import TURN_WORK
@@ -49,6 +50,7 @@ class ServiceSettings:
         turn_work_max: work for clients after which a turn lets the rest wait (``turn_budget.py``).
         watches_per_connection_max: a connection that asks for more is closed; 0 for no limit.
         watches_max: limit for all together; the connection with the most is closed.
+        feed_bytes_max: of the recent changes that feeds read; a page is a fixed part of it.
         fresh_reads: every read waits for a read barrier, and so is linearizable (docs/reads.md).
         words: four-letter words that are answered.
         list_max: maximum lines per list in four-letter words and on the admin address.
@@ -94,6 +96,7 @@ class ServiceSettings:
     turn_work_max: int = TURN_WORK
     watches_per_connection_max: int = 0
     watches_max: int = WATCHES_MAX
+    feed_bytes_max: int = RING_BYTES_MAX
     fresh_reads: bool = False
     words: frozenset[bytes] = ALLOWED_WORDS
     list_max: int = 2_000

@@ -93,6 +93,7 @@ class TreeStateMachine:
             handler, tree, connections, submissions, expiry.tracker, member, data_cap, schedule
         )
         self._state = tree.state
+        self._feeds = tree.feeds
         self._clients = connections.clients
         self._tracker = expiry.tracker
 
@@ -119,6 +120,8 @@ class TreeStateMachine:
             else:
                 run, position = read_run(payload, position)
                 self._apply_run(run, context)
+        if self._feeds.live:
+            self._feeds.push()
         self._state.work.pulse()
         self._tree.fold_changes()
 

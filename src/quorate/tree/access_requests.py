@@ -88,6 +88,8 @@ def apply_set_access(
     elif why_invalid(policy) or encoded != encode_policy(policy):  # a snapshot keeps this order
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     else:
+        if (ring := txn.watches.ring) is not None:
+            ring.note_policy(txn.zxid, state.gate.policy, len(state.gate.encoded))
         change_policy(state, policy)
         quota_holds.hold_all(state)
     return encode_reply(xid, txn.zxid, 0) if with_reply else b""

@@ -204,8 +204,8 @@ def settle(state: State, watches: EventSink, path: bytes, copy: bytes) -> None:
         state.add_znode(each, added, above)
         if each not in old:
             fire_created(watches, each, parent_of(each), state.zxid, added.acl, above.acl)
-        elif each in watches.data or watches.recursive:
-            watches.fire(watches.data, DATA_CHANGED, each, state.zxid, added.acl)
+        elif each in watches.data or watches.hears_all:
+            watches.report(DATA_CHANGED, each, state.zxid, added.acl)
     objects.publish(state)
     host.reports.append(("object_repaired", {"path": path.decode()}))
 

@@ -145,8 +145,8 @@ def changed(
     recount(state, path, znode, data)
     znode.mzxid, znode.mtime = zxid, date_ms
     znode.version = next_version(znode.version)
-    if path in watches.data or watches.recursive:
-        watches.fire(watches.data, DATA_CHANGED, path, zxid, znode.acl)
+    if path in watches.data or watches.hears_all:
+        watches.report(DATA_CHANGED, path, zxid, znode.acl)
 
 
 def bring_up_to_date(

@@ -62,7 +62,7 @@ _RECORD_SIZE: Final = RECORD.size
 
 
 class NotARead(RemoteProtocolError):
-    """The request is none of those here; so reads in a view cost the others nothing."""
+    """The request is none of those here; so feeds and views cost the others nothing."""
 
 
 def read(

@@ -23,7 +23,7 @@ from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_GROUPS
-from quorate.tree import access_requests, cuts, merging, object_calls, objects, parked_calls
+from quorate.tree import access_requests, cuts, feeds, merging, object_calls, objects, parked_calls
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, InternedAcls, read_acl
 from quorate.tree.group import commit
 from quorate.tree.multi import MULTI_PARTS, ZOOKEEPER_PARTS, apply_multi, read_create, read_multi
@@ -216,6 +216,7 @@ def _table(once: dict[int, Handler]) -> dict[int, Handler]:
         OpCode.ONCE: wrapper,
         OpCode.EXCHANGE: merging.apply_exchange,  # its deltas have numbers of their own
         OpCode.SET_ACCESS: access_requests.apply_set_access,  # and a policy has its version
+        OpCode.START_FEEDS: feeds.apply_start,
     }
 
 

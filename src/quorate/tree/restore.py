@@ -39,6 +39,7 @@ from quorate.tree.snapshot import (
     KIND_CLASSES,
     KIND_CUTS,
     KIND_END,
+    KIND_FEEDS,
     KIND_GROUP,
     KIND_HEAD,
     KIND_PARKED,
@@ -109,7 +110,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 read_level_2(state, payload[1:])
             elif kind == KIND_CUTS:
                 read_cuts(state, Reader(payload, 1))
-            elif kind in (KIND_GROUP, KIND_PARKED, KIND_POLICY):
+            elif kind in (KIND_GROUP, KIND_PARKED, KIND_POLICY, KIND_FEEDS):
                 pieces.setdefault(kind, []).append(payload[1:])
             elif kind == KIND_END:
                 _read_rows(state, pieces)
@@ -143,6 +144,8 @@ def _read_rows(state: State, pieces: dict[int, list[bytes]]) -> None:
         reader = Reader(b"".join(pieces.pop(kind)))  # frees the pieces
         if kind == KIND_GROUP:
             state.group = read_group(state.znodes, state.parking, reader)
+        elif kind == KIND_FEEDS:
+            state.feed_key = reader.data
         elif kind == KIND_POLICY:
             state.gate.adopt(read_policy(reader))
         else:

@@ -24,6 +24,7 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
     kind 9     = i64 mark, i64 log time of the next cut             one, after the first cut
     kind 10    = a piece of ``Parking.rows``                        not in a group, if any wait
     kind 11    = the access policy (``protocol/access.py``)         one, once it has been set
+    kind 12    = the key of cursors (``feeds.py``)                  one, after the first feed
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
 Blocks of other kinds than 8 and 10 hold whole records. The counts at the end tell a truncated
@@ -68,6 +69,7 @@ KIND_GROUP: Final = 8
 KIND_CUTS: Final = 9
 KIND_PARKED: Final = 10
 KIND_POLICY: Final = 11
+KIND_FEEDS: Final = 12
 
 BLOCK: Final = Struct(">II")
 HEAD: Final = Struct(">12sHq")

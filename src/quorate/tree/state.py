@@ -107,6 +107,7 @@ class State:
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
         mark, cut_due_ms: the highest cut, and when the next may come (``cuts.py``).
         long_wait_ms: the commit wait that may still last, if it is not a short one; else 0.
+        feed_key: the secret in the cursors of feeds; empty until there has been a feed.
         views, commit_wait: what cuts leave on this node; not state.
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
@@ -169,6 +170,7 @@ class State:
         self.is_observed = False
         self.mark = self.cut_due_ms = self.long_wait_ms = 0
         self.cut_shares = CutShares()
+        self.feed_key = b""
         self.views = Views(self.host, self.acls)
         self.zxid = self.size_bytes = self.guessed_bytes = 0
         self.guesses: dict[bytes, int] = {}

@@ -52,6 +52,7 @@ from quorate.tree.acl import Acl, Identities
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
 from quorate.tree.effects import Effects
+from quorate.tree.feeds import Feeds, is_feed, renew_ring
 from quorate.tree.group import reads as group_reads
 from quorate.tree.group.group import Group
 from quorate.tree.logins import after_attach, with_identity
@@ -67,6 +68,7 @@ from quorate.tree.snapshot import (
     KIND_AUDITED,
     KIND_CLASSES,
     KIND_CUTS,
+    KIND_FEEDS,
     KIND_GROUP,
     KIND_PARKED,
     KIND_POLICY,
@@ -121,7 +123,7 @@ class Tree:
         packing: when znodes change their form in memory.
     """
 
-    __slots__ = ("_state", "host", "watches")
+    __slots__ = ("_state", "feeds", "host", "watches")
 
     def __init__(
         self,
@@ -134,6 +136,7 @@ class Tree:
         self.watches: Watches = watches if watches is not None else NullWatches()
         self._state = State(exists_needs_read=exists_needs_read, host=host, packing=packing)
         self.host = self._state.host
+        self.feeds = Feeds(self._state, self.watches)
         self.watches.gate = self._state.gate
         self.watches.work = self._state.work
         self._state.gate.on_new_grants = self.watches.wake_caches
@@ -171,9 +174,12 @@ class Tree:
             else:
                 out.append(group_reads.read(self._state, self.watches, session, frame, watcher))
         except reads.NotARead:
-            if not view_reads.is_in_view(frame):
+            if is_feed(frame):
+                out.append(self.feeds.read(session, frame, watcher))
+            elif view_reads.is_in_view(frame):
+                out.append(view_reads.read(self._state, self.watches, session, frame))
+            else:
                 raise
-            out.append(view_reads.read(self._state, self.watches, session, frame))
 
     def must_wait(self, session: Session, frame: bytes) -> bool:
         """Whether a read has to wait for a prepared transaction; ``read`` does not ask."""
@@ -504,6 +510,7 @@ class Tree:
                 KIND_AUDITED: object_tables.encode_level_2(state),
                 KIND_CUTS: cuts.encode_cuts(state),
                 KIND_POLICY: state.gate.encoded,
+                KIND_FEEDS: state.feed_key,
             },
             (KIND_PARKED if state.group is None else KIND_GROUP, self._rows(for_digest=False)),
             self._forget_capture,
@@ -542,6 +549,7 @@ class Tree:
             self._state.capture.close()
         self.watches.queues.clear()
         restore_state(self._state, chunks)
+        renew_ring(self._state, self.watches)
 
     def fold_changes(self) -> None:
         """Bring the digest up to date once much has changed, so that ``digest`` never takes long.
@@ -577,5 +585,5 @@ class Tree:
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
         table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
         table += b"".join(self._rows(for_digest=True)) + cuts.encode_cuts(state)
-        table += state.gate.encoded
+        table += state.gate.encoded + state.feed_key
         return digest ^ hash_record(table) if table else digest

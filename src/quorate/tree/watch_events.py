@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from quorate.protocol.zookeeper import EventType
 from quorate.tree.acl import Acl
+from quorate.tree.feed_ring import Change, Ring
 from quorate.tree.gate import Gate
 from quorate.tree.work import Work
 
@@ -28,8 +29,11 @@ class EventSink(ABC):
     Attributes:
         data: watched paths of getData and exists (the two share one table).
         children: watched paths of getChildren.
-        recursive: paths with recursive watches. While there are any, every creation, deletion
-            and data change is reported, to the ``data`` table, whether its path is watched or not.
+        recursive: paths with recursive watches.
+        ring: keeps the changes for feeds; None until the cluster has had one.
+        ring_bytes_max: its size; 0 for a tree without clients, which never has one.
+        hears_all: there is a recursive watch or a ring, so every creation, deletion and data change
+            goes to ``report``, whether its path is watched or not.
         queues: the ``LockQueue`` of each lock that this node grants. It is told of the creation and
             deletion of every child, with the child's path and the lock's ACL.
     """
@@ -38,6 +42,33 @@ class EventSink(ABC):
     children: dict[bytes, Any]
     recursive: dict[bytes, Any]
     queues: dict[bytes, Any]
+    ring: Ring | None = None
+    ring_bytes_max: int = 0
+    hears_all: bool = False
+
+    def set_ring(self, ring: Ring | None) -> None:
+        """Keep the changes there from now on."""
+        self.ring = ring
+        self.hears_all = ring is not None or bool(self.recursive)
+
+    def report(self, event_type: int, path: bytes, zxid: int, acl: Acl) -> None:
+        """Tell the ring and the ``data`` table of a change that has just been made."""
+        ring = self.ring
+        if ring is not None and not ring.leaves_out(path):
+            change = ring.describe(zxid, path, acl, is_deleted=event_type == DELETED)
+            self.record(ring, event_type, change)
+        if ring is None or self.recursive or path in self.data:
+            self.fire(self.data, event_type, path, zxid, acl)
+
+    def report_acl(self, path: bytes, zxid: int, old: Acl, new: Acl) -> None:
+        """Tell the ring of a new ACL, which fires no watch."""
+        ring = self.ring
+        if ring is not None and not ring.leaves_out(path):
+            self.record(ring, _ACL_CHANGED, ring.describe_acl(zxid, path, old, new))
+
+    def record(self, ring: Ring, event_type: int, change: Change) -> None:  # noqa: ARG002
+        """Add a change to the ring."""
+        ring.add(change)
 
     @abstractmethod
     def fire(
@@ -105,6 +136,13 @@ class DeferredWatches(EventSink):
         self.children = watches.children
         self.recursive = watches.recursive
         self.queues = watches.queues
+        self.ring = watches.ring
+        self.hears_all = watches.hears_all
+        self._changes: list[tuple[int, Change]] = []
+
+    def record(self, ring: Ring, event_type: int, change: Change) -> None:  # noqa: ARG002
+        """It is described at once, because later parts may delete its ancestors and their ACLs."""
+        self._changes.append((event_type, change))
 
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
@@ -117,12 +155,36 @@ class DeferredWatches(EventSink):
             if path in table or self.recursive or table is self.queues:
                 self._watches.fire(table, event_type, path, zxid, acl)
         self._fired.clear()
+        if self.ring is not None:
+            for change in net_changes(self._changes):
+                self.ring.add(change)
+
+
+def net_changes(events: list[tuple[int, Change]]) -> list[Change]:
+    """Leave out what a later part of the multi has replaced, and so nobody could ever read.
+
+    The deletion of a znode that is created again stays, for those who may not read the new one.
+    """
+    kept: list[Change | None] = []
+    values: dict[bytes, int] = {}  # positions in ``kept``
+    created: dict[bytes, None] = {}
+    for event_type, change in events:
+        if change.path in values:
+            kept[values.pop(change.path)] = None
+        if event_type == _CREATED:
+            created[change.path] = None
+        if event_type in (_CREATED, DATA_CHANGED):
+            values[change.path] = len(kept)
+        if event_type != DELETED or change.path not in created:
+            kept.append(change)
+    return [each for each in kept if each is not None]
 
 
 # Plain ints: an enum member costs a hot path more than the comparison it is used in.
 _CREATED: Final = int(EventType.CREATED)
 DELETED: Final = int(EventType.DELETED)
 DATA_CHANGED: Final = int(EventType.DATA_CHANGED)
+_ACL_CHANGED: Final = 0
 _CHILDREN_CHANGED: Final = int(EventType.CHILDREN_CHANGED)
 
 
@@ -130,8 +192,8 @@ def fire_created(
     watches: EventSink, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
 ) -> None:
     """Report that ``path`` was created."""
-    if path in watches.data or watches.recursive:
-        watches.fire(watches.data, _CREATED, path, zxid, acl)
+    if path in watches.data or watches.hears_all:
+        watches.report(_CREATED, path, zxid, acl)
     if parent_path in watches.queues:
         watches.fire(watches.queues, _CREATED, path, zxid, parent_acl)
     if parent_path in watches.children:
@@ -142,8 +204,8 @@ def fire_deleted(
     watches: EventSink, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
 ) -> None:
     """Report that ``path`` was deleted."""
-    if path in watches.data or watches.recursive:
-        watches.fire(watches.data, DELETED, path, zxid, acl)
+    if path in watches.data or watches.hears_all:
+        watches.report(DELETED, path, zxid, acl)
     if path in watches.children:
         watches.fire(watches.children, DELETED, path, zxid, acl)
     if parent_path in watches.queues:

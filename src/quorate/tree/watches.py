@@ -31,6 +31,7 @@ from quorate.protocol.lock_grants import UNDECIDED, VERDICT_EVENT
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
+from quorate.tree.feed_ring import RING_BYTES_MAX
 from quorate.tree.gate import Gate
 from quorate.tree.lock_queue import LockQueue
 from quorate.tree.paths import found_above, parent_of
@@ -96,13 +97,16 @@ class ClientWatches(Watches):
     Args:
         per_connection_max: most watches one connection may hold; 0 for no separate limit.
         in_all_max: the same for all together. Watches on long paths count more.
+        ring_bytes_max: the memory for the changes that feeds read.
     """
 
     def __init__(
         self,
         per_connection_max: int = 0,
         in_all_max: int = WATCHES_MAX,
+        ring_bytes_max: int = RING_BYTES_MAX,
     ) -> None:
+        self.ring_bytes_max = ring_bytes_max
         self.per_connection_max = per_connection_max or in_all_max
         self.in_all_max = in_all_max
         self.gate = Gate()
@@ -190,6 +194,8 @@ class ClientWatches(Watches):
         for table, bit in self._places(kind):
             holders = table.setdefault(path, {})
             holders[watcher] = holders.get(watcher, 0) | bit
+        if self.recursive:
+            self.hears_all = True
 
     def _evict_for(self, watcher: Watcher, weight: int) -> bool:
         """Have the connection with the most watches closed; False if that is ``watcher``."""
@@ -248,6 +254,8 @@ class ClientWatches(Watches):
                 del holders[watcher]
                 if not holders:
                     del table[path]
+        if self.hears_all:
+            self.set_ring(self.ring)
         return True
 
     def drop(self, watcher: Watcher, count: int = SWEEP_WATCHES) -> int:

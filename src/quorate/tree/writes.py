@@ -122,8 +122,8 @@ def set_data(
     znode.mtime = txn.time_ms
     znode.version = present + 1 if present != VERSION_MAX else VERSION_MIN
     watches = txn.watches
-    if path in watches.data or watches.recursive:
-        watches.fire(watches.data, DATA_CHANGED, path, txn.zxid, acl)
+    if path in watches.data or watches.hears_all:
+        watches.report(DATA_CHANGED, path, txn.zxid, acl)
     return znode
 
 
@@ -150,8 +150,8 @@ def _set_packed(
     state.znodes.rewrite(path, place, old, new, state.capture)
     state.size_bytes += growth
     watches = txn.watches
-    if path in watches.data or watches.recursive:
-        watches.fire(watches.data, DATA_CHANGED, path, txn.zxid, acl)
+    if path in watches.data or watches.hears_all:
+        watches.report(DATA_CHANGED, path, txn.zxid, acl)
     return new
 
 
@@ -414,8 +414,10 @@ def set_acl(
         state.policy_quotas.require(path, 0, acl_bytes(acl) - acl_bytes(znode.acl), ACL_RESERVE)
     state.keep(path)
     state.touch(path, znode)
+    old = znode.acl
     state.give_acl(path, znode, acl)
     znode.aversion = next_version(znode.aversion)
+    txn.watches.report_acl(path, txn.zxid, old, acl)
     return znode
 
 

@@ -188,6 +188,16 @@ class Program:
             await self._read_all(then, path)
             return await then.object("/r/queue/x", Queue).size()
 
+    async def feed(self, path, data):
+        """Of a path that no layout divides among groups; a move may add a reset."""
+        path, mirror = "/r/queue/fed", {}
+        await self.client.ensure(path)
+        async with self.client.feed(path) as feed:
+            zxid = (await self.client.set(path, data)).mzxid
+            while path not in mirror or mirror[path].stat.mzxid < zxid:
+                mirror.update((await feed.next()).znodes)
+        return mirror[path].data
+
     async def watch(self, path, data):
         recursive = self._maybe(0.7)
         watch = await self.client.watch("/d" if recursive else path, recursive=recursive).open()

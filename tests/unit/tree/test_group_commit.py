@@ -96,7 +96,7 @@ def test_a_trial_leaves_no_trace(me: Caller, watches) -> None:
     me.do(wire.create(b"/r", flags=RECIPE_MODE), wire.create(b"/zookeeper/quota/a"))
     me.do(wire.create(b"/zookeeper/quota/a/zookeeper_limits", b"count=2"))
     parts = [wire.create(b"/a/n", flags=2), wire.delete(b"/a/b"), wire.set_data(b"/r", b"x")]
-    watches.recursive[b"/"] = "me"
+    watches.recursive[b"/"], watches.hears_all = "me", True
     before = (me.tree.digest(), records(me.tree), me.tree.zxid)
     assert code_of(me.send(prepare(TXN, wire.create(b"/r")))) == ErrorCode.NODE_EXISTS
     tried = me.do(prepare(TXN, *parts))

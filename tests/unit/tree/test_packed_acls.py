@@ -43,7 +43,7 @@ def test_a_packed_znode_obeys_its_acl(client_class, watches, monkeypatch, packin
     fill(ann, 40)
     if is_restored:
         tree.restore(list(tree.snapshot()))
-    watches.recursive[b"/"] = None
+    watches.recursive[b"/"], watches.hears_all = None, True
     assert not ann.error(wire.set_data(b"/7", b"new"))
     for opcode in (OpCode.GET_DATA, OpCode.EXISTS, OpCode.GET_ACL, OpCode.GET_CHILDREN):
         assert bob.read(opcode, b"/7").error == ErrorCode.NO_AUTH

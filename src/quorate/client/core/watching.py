@@ -30,6 +30,7 @@ from quorate.client.core.requests import (
 )
 from quorate.client.values import Event, EventKind, Stat
 from quorate.errors import QuorateError
+from quorate.protocol.feeds import FEED_EVENT
 from quorate.protocol.jute import LONG, encode_strings
 from quorate.protocol.zookeeper import ErrorCode, EventType
 
@@ -137,6 +138,7 @@ class Watching:
 
     Attributes:
         woken: inboxes with new items since the last ``SessionCore.take``.
+        pages: what the node has pushed to feeds, until the driver takes it.
     """
 
     def __init__(self) -> None:
@@ -145,6 +147,7 @@ class Watching:
         self._derived = b""  # the path whose CHILDREN event was derived from the previous event
         self._derived_zxid = 0
         self.woken: list[Inbox[Any]] = []
+        self.pages: Inbox[bytes] = Inbox()
 
     def __len__(self) -> int:
         return len(self._by_path)
@@ -192,7 +195,10 @@ class Watching:
     def on_event(self, event_type: int, path: bytes, zxid: int) -> None:
         """Deliver an event from the service to the matching inboxes."""
         kind = KINDS.get(event_type)
-        if kind is None:  # a lock's verdict, which may come between an event and the derived one
+        if kind is None:  # such as a verdict, which may come between an event and the derived one
+            if event_type == FEED_EVENT:
+                self.pages.items.append(path)
+                self.woken.append(self.pages)
             return
         derived, self._derived = self._derived, b""
         # A service that keeps both kinds of watch on a path sends the derived event too.

@@ -12,6 +12,7 @@ from the asyncio client; the files that it writes say so in their first line.
 
 from quorate.client.sync.client import Client
 from quorate.client.sync.connecting import connect
+from quorate.client.sync.feed import Feed
 from quorate.client.sync.recipes.barrier import Barrier
 from quorate.client.sync.recipes.cache import Cache
 from quorate.client.sync.recipes.counter import Counter
@@ -33,6 +34,7 @@ __all__ = [
     "Client",
     "Counter",
     "Election",
+    "Feed",
     "Hold",
     "IfFree",
     "Job",

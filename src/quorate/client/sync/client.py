@@ -13,6 +13,7 @@ from quorate.client.address import encode_path, join, milliseconds, positive
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import condition_of, conditional
+from quorate.client.core.feed import FeedCore
 from quorate.client.core.parties import PartyCore
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import WatchInbox
@@ -34,6 +35,7 @@ from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
 from quorate.client.statements import entering, watched_exit
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.feed import Feed
 from quorate.client.sync.recipes.barrier import Barrier
 from quorate.client.sync.recipes.cache import Cache
 from quorate.client.sync.recipes.counter import Counter
@@ -310,6 +312,19 @@ class Client:
         return Watch(
             self._engine, WatchInbox(wire_path, len(self._root.encode()), recursive=recursive), path
         )
+
+    def feed(self, path: str, *, after: str | None = None) -> Feed:
+        """Follow a subtree with its data: ``for batch in client.feed("/routes")``.
+
+        The first batch is the whole subtree, and each later one is a transaction. Every change
+        arrives once and in order; where that is impossible, the whole subtree comes again.
+
+        Args:
+            path: of the subtree; it need not exist.
+            after: the ``cursor`` of a batch, to continue behind it.
+        """
+        wire_path = encode_path(path, self._root)
+        return Feed(self._engine, FeedCore(wire_path, len(self._root.encode()), path, after))
 
     # ---- writing -------------------------------------------------------------------------------
 

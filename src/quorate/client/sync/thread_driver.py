@@ -163,6 +163,7 @@ class ThreadDriver(Driver):
         thread, reads = self._thread, {link.read for link in lanes.values()}
         seen = {lane: lane.last for lane in lanes}
         expects_events = any(core.watching or core.participants for core in self.cores)
+        expects_events |= self.feeds is not None and bool(self.feeds.open)
         wait_ms = poll_ms = FAST_POLL_MS if expects_events else POLL_MS
         while True:
             in_use = [lane.wire.descriptor for lane in lanes if not lane.loop_polls]

@@ -452,6 +452,8 @@ def _disown(state: State, group: Group, move: Move) -> None:
 def follow_map(state: State, group: Group, txn: Transaction, shards: ShardMap) -> None:
     """Adopt a map, and make and remove shells to fit it."""
     old_shells = group.shells
+    if (ring := txn.watches.ring) is not None:
+        ring.note_shards(txn.zxid, group.shards)
     group.adopt(shards)
     for shell in group.shells:
         if shell not in old_shells:

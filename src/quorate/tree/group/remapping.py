@@ -102,6 +102,8 @@ def remap(state: State, group: Group, txn: Transaction, new: ShardMap, acls: Par
             txn.watches.fire_moved(top, txn.zxid, znode.acl, group.owns)
     state.replies = ReplyCache()
     state.views.drop_all()  # they have the old owners
+    if (ring := txn.watches.ring) is not None:
+        ring.clear(txn.zxid)
     strays.publish(state)
     group.note_moves()
 

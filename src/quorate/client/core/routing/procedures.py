@@ -27,6 +27,7 @@ _OF_SPREAD: Final = _CHILDREN | _WITH_STAT | {int(OpCode.SET_ACL)}
 _REFUSABLE: Final = frozenset(
     map(int, (OpCode.DELETE, OpCode.CREATE, OpCode.CREATE2, OpCode.CREATE_TTL))
 )
+_FEED: Final = int(OpCode.FEED)
 _RESHARD: Final = int(OpCode.RESHARD)
 _COUNT: Final = int(OpCode.GET_ALL_CHILDREN_NUMBER)
 _HEADS_BYTES: Final = 128 + 8 * FORGETS_MAX
@@ -82,6 +83,12 @@ class Procedures:
             return listing.with_stat(context, request) if is_read else self._set_acl(request)
         if opcode == _COUNT and len(shards.groups_within(messages.path_of(request))) > 1:
             return listing.count(context, request)
+        if opcode == _FEED and len(groups := shards.groups_within(messages.path_of(request))) > 1:
+            return _refuse(
+                f"feed {shown_path(request.path)}: the subtree is in groups "
+                f"{', '.join(map(str, groups))}, which have no common order; open a feed for each "
+                "part that one group owns, or place them together"
+            )
         if opcode == _RESHARD:
             if isinstance(request, ProcedureRequest):
                 work: Procedure[Any] = request.work(context)

@@ -1,0 +1,208 @@
+"""One feed in the client: what to ask next, and how pages become batches (``protocol/feeds.py``).
+
+Invariants:
+    * at most one request is unanswered, and only pages with its serial count; so each page
+      continues the one before, whichever node it comes from
+    * nothing is asked while batches are unread, so they are at most a page and a window
+"""
+
+from __future__ import annotations
+
+import re
+from enum import Enum
+from typing import Any, Final
+
+from quorate.client.core import requests
+from quorate.client.core.participant import TRANSIENT
+from quorate.client.core.requests import Request
+from quorate.client.core.watching import Inbox
+from quorate.client.errors import QuotaExceeded, Unreachable, Unsupported, where_of
+from quorate.client.values import Batch, Stat, Znode
+from quorate.errors import QuorateError, UsageError
+from quorate.protocol import feeds as wire
+from quorate.protocol.jute import encode_buffer
+from quorate.protocol.zookeeper import STAT, OpCode
+
+NAME: Final = "feed"
+
+_CURSOR: Final = re.compile(r"f1-([0-9a-f]{26})-([0-7][0-9a-f]{15})")
+_SERIAL_MAX: Final = 2**31 - 1
+_STAT_AT: Final = wire.ENTRY_HEAD.size
+_PATH_AT: Final = wire.PATH_AT
+_head_at: Final = wire.ENTRY_HEAD.unpack_from
+_stat_at: Final = STAT.unpack_from
+_new: Final = tuple.__new__
+
+
+class _Due(Enum):
+    """The kind of a feed's next request."""
+
+    PAGE = 0
+    START = 1
+    SYNC = 2
+
+
+class FeedCore(Inbox[Batch]):
+    """The state of one feed; its items are the unread batches.
+
+    Args:
+        wire_path: the feed's path, including the chroot.
+        prefix_size: length of the chroot in bytes.
+        path: as the caller wrote it.
+        after: the cursor to continue from, if any.
+
+    Attributes:
+        number: unique among the client's feeds; 0 until it is opened.
+        cursor: that of the last page that has ended a transaction or a load. It is set after the
+            page's batches were appended, for a reader in another thread.
+        is_confirmed: a node has sent a page.
+        failure: ends the feed's requests until the reader has taken it.
+    """
+
+    def __init__(self, wire_path: bytes, prefix_size: int, path: str, after: str | None) -> None:
+        if wire.is_reserved(wire_path):
+            reason = "feeds leave out the service's own znodes; use watch()"
+            raise UsageError(f"{where_of(NAME, path)}: {reason}")
+        super().__init__()
+        self.wire_path, self.path = wire_path, path
+        self.number = 0
+        self.cursor = after
+        self.is_confirmed = False
+        self.failure: QuorateError | None = None
+        self._prefix_size = prefix_size
+        self._scope, self._zxid = (wire.NO_SCOPE, 0) if after is None else _parse_cursor(after)
+        self._serial = self._step = 0
+        self._loaded: dict[str, Znode | None] = {}
+        self._due = _Due.PAGE
+        self._must_ask = True
+        self._is_asking = self._has_synced = False
+
+    def interrupt(self) -> None:
+        """The node may have forgotten this feed, or another one may be asked from now on."""
+        self._must_ask, self._has_synced = True, False
+
+    def next_request(self) -> Request[Any] | None:
+        """The request to send now, if any; ``on_answer`` takes its value or its error."""
+        if not self._must_ask or self._is_asking or self.items or self.failure or self.is_over:
+            return None
+        self._must_ask, self._is_asking = False, True
+        self._serial = self._serial % _SERIAL_MAX + 1
+        if self._due is _Due.SYNC:
+            return requests.sync(self.wire_path, self.path)
+        if self._due is _Due.START:  # sent as a read: it may be repeated, also in a new session
+            part = (int(OpCode.START_FEEDS), encode_buffer(self.wire_path))
+            return Request(NAME, self.path, part, _body)
+        return self._question(self._step)
+
+    def farewell(self) -> Request[bytes]:
+        """The request that makes the node forget this feed."""
+        return self._question(wire.CLOSING)
+
+    def _question(self, step: int) -> Request[bytes]:
+        rest = wire.QUESTION.pack(self.number, self._serial, step, self._scope, self._zxid)
+        part = (int(OpCode.FEED), encode_buffer(self.wire_path) + rest)
+        return Request(NAME, self.path, part, _body)
+
+    def on_answer(self, answer: object) -> None:
+        """Take the outcome of the last request."""
+        self._is_asking = False
+        if isinstance(answer, QuorateError):
+            self._must_ask = True
+            is_fatal = isinstance(answer, Unreachable) and not self.is_confirmed  # as for any call
+            if is_fatal or not isinstance(answer, TRANSIENT):
+                self.failure = _explained(answer, self.path)
+        elif self._due is _Due.PAGE:
+            assert isinstance(answer, bytes)
+            self.on_page(answer)
+        else:
+            self._has_synced = self._due is _Due.SYNC
+            self._due, self._must_ask = _Due.PAGE, True
+
+    def on_page(self, page: bytes) -> None:
+        """Take a page that was asked for or pushed."""
+        _, serial, flags, scope, zxid = wire.PAGE_HEAD.unpack_from(page)
+        if serial != self._serial or self._is_asking or self.is_over:
+            return
+        has_synced, self._has_synced = self._has_synced, False
+        self._must_ask |= not flags & wire.LIVE
+        if flags & wire.NOT_STARTED:
+            self._due = _Due.START
+        elif flags & wire.BEHIND and has_synced:  # the cluster has never had this zxid
+            self._scope = wire.NO_SCOPE
+        elif flags & wire.BEHIND:
+            self._due = _Due.SYNC
+        else:
+            self._scope, self._zxid, self.is_confirmed = scope, zxid, True
+            self._take_entries(page, flags)
+
+    def _take_entries(self, page: bytes, flags: int) -> None:
+        prefix = f"f1-{self._scope.hex()}-"
+        batches, cursor = self._decode(page, prefix), f"{prefix}{self._zxid:016x}"
+        if flags & wire.LOADING:
+            if flags & wire.FIRST:
+                self._loaded, self._step = {}, 0
+            self._step += 1
+            for batch in batches:
+                self._merge(batch)
+            if not flags & wire.LAST:
+                return
+            batches = [Batch(self._loaded, cursor, is_reset=True)]
+            self._loaded, self._step = {}, 0
+        self.items.extend(batches)
+        self.cursor = cursor
+
+    def _merge(self, batch: Batch) -> None:
+        for path, znode in batch.znodes.items():
+            if znode is None:
+                self._loaded.pop(path, None)
+            else:
+                self._loaded[path] = znode
+
+    def _decode(self, page: bytes, prefix: str) -> list[Batch]:
+        batches: list[Batch] = []
+        znodes: dict[str, Znode | None] = {}
+        at, end, skip, last_zxid = wire.PAGE_HEAD.size, len(page), self._prefix_size, -1
+        while at < end:
+            zxid, path_size, data_size = _head_at(page, at)
+            if zxid != last_zxid:
+                last_zxid, znodes = zxid, {}
+                batches.append(_new(Batch, (znodes, f"{prefix}{zxid:016x}", False)))
+            data_at = at + _PATH_AT + path_size
+            path = page[at + _PATH_AT + skip : data_at].decode() or "/"
+            if data_size < 0:
+                znodes[path], at = None, data_at
+            else:
+                stat, at = _new(Stat, _stat_at(page, at + _STAT_AT)), data_at + data_size
+                znodes[path] = _new(Znode, (page[data_at:at], stat))
+        return batches
+
+
+def _body(frame: bytes, at: int) -> bytes:
+    return frame[at:]
+
+
+def _parse_cursor(cursor: object) -> tuple[bytes, int]:
+    """Blanks around it are ignored, as a file may have them."""
+    found = _CURSOR.fullmatch(cursor.strip()) if isinstance(cursor, str) else None
+    if found is None:
+        raise UsageError(
+            f"{NAME}: {cursor!r:.80} is not a cursor; pass the str that a batch has as its "
+            "cursor, or None to begin with the whole subtree"
+        )
+    return bytes.fromhex(found[1]), int(found[2], 16)
+
+
+def unsupported(path: str) -> Unsupported:
+    """The error for a service that has no feeds."""
+    return Unsupported(
+        f"{where_of(NAME, path)}: it needs quorate at feature level 3; `quorate status` names the "
+        "member that holds it back, because it is down or older. On ZooKeeper, use watch()",
+        path,
+    )
+
+
+def _explained(error: QuorateError, path: str) -> QuorateError:
+    if isinstance(error, QuotaExceeded):
+        reason = "this client or its node has too many feeds; follow a common parent instead"
+        return QuotaExceeded(f"{where_of(NAME, path)}: {reason}", path)
+    return unsupported(path) if isinstance(error, Unsupported) else error
