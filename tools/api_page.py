@@ -44,8 +44,8 @@ PARTS = {
         "[the client](client.md).",
         {
             "Connecting": "connect Client escape",
-            "Transactions and watches": "Transaction Result Snapshot Watch States",
-            "Values": "Znode Stat Created Event EventKind State Session Groups",
+            "Transactions and watches": "Transaction Result Snapshot Feed Watch States",
+            "Values": "Znode Stat Created Batch Event EventKind State Session Groups",
             "Access control": "Acl AclEntry Permission Sasl OPEN_ACL READ_ACL CREATOR_ACL "
             "PARENT_ACL",
         },
@@ -65,7 +65,7 @@ PARTS = {
         "[asyncio client](api-client.md), and the same values and errors. Threads may share it.",
         {
             "Connecting": "connect_sync SyncClient",
-            "Transactions and watches": "client.sync.{Transaction Snapshot Watch States}",
+            "Transactions and watches": "client.sync.{Transaction Snapshot Feed Watch States}",
             "Recipes": f"SyncHold client.sync.{{{_RECIPES}}} SyncReplica",
         },
     ),

@@ -24,7 +24,7 @@ from quorate.node.admin.server_info import make_server_info
 from quorate.node.bootstrap import Bootstrap
 from quorate.node.clock import Clock
 from quorate.node.disk.read_ahead import read_ahead
-from quorate.node.memory_limit import copies_bytes_max, memory_limit_bytes
+from quorate.node.memory_limit import copies_bytes_max, feed_bytes_max, memory_limit_bytes
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.versions import LEVEL_VARIABLE, highest_level, spoken_versions
 from quorate.protocol.peer import Hello
@@ -250,6 +250,7 @@ def _server_settings(
             outstanding_bytes_max=max(limits.outstanding_bytes_max, limits.request_bytes_max),
             watches_per_connection_max=limits.watches_per_connection_max,
             watches_max=limits.watches_max,
+            feed_bytes_max=feed_bytes_max(memory_limit_bytes()),
             words=limits.words,
             list_max=limits.list_max,
             fresh_reads=settings.reads != "local",

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
+from quorate.tree.feed_ring import RING_BYTES_MAX
 from quorate.tree.footprint import OBJECT_FACTOR
 from quorate.tree.watches import WATCHES_MAX
 
@@ -27,6 +28,11 @@ def default_data_bytes_max(memory_bytes: int) -> int:
     """The cap on data for this much memory, in whole MiB; 0 (none) if the memory is unknown."""
     cap_bytes = max((memory_bytes - WORKING_BYTES) // DATA_DIVISOR, memory_bytes // _SMALL_DIVISOR)
     return cap_bytes // _MIB * _MIB
+
+
+def feed_bytes_max(memory_bytes: int) -> int:
+    """The size of the recent changes that a node keeps for feeds."""
+    return min(memory_bytes // 32, RING_BYTES_MAX) or RING_BYTES_MAX
 
 
 def default_watches_max(memory_bytes: int) -> int:

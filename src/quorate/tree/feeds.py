@@ -152,9 +152,9 @@ class Feeds:
             raise Refused(ErrorCode.MARSHALLING_ERROR)
         number, serial, step, scope, zxid = wire.QUESTION.unpack_from(body.data, body.at)
         former = self._remove(client, number)
+        self._require_access(session, top)
         if step == wire.CLOSING:
             return b""
-        self._require_access(session, top)
         if ring is None:
             if state.level < LEVEL_WITH_FEEDS or state.feed_key:
                 raise Refused(ErrorCode.UNIMPLEMENTED)

@@ -13,7 +13,8 @@ from support import ROOT
 from support.local_cluster import local_cluster, on_ports
 
 PAGES = [
-    ROOT / "docs" / name for name in ("client.md", "locks.md", "jobs.md", "caches.md", "groups.md")
+    ROOT / "docs" / name
+    for name in ("client.md", "locks.md", "jobs.md", "caches.md", "feeds.md", "groups.md")
 ]
 STRICT = [WITH_AWAIT[0], "-X", "dev", "-W", "error", *WITH_AWAIT[1:]]
 

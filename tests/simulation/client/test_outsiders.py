@@ -208,7 +208,7 @@ async def test_a_reader_changes_nothing(cluster):
             reader = Outsider(wire, Scene(view=await wire.open_view()), has_grant=True)
             for path in list(cluster.tree().state.znodes):
                 for probe, reply in await reader.answers(path):
-                    is_write = probe.opcodes[-1] in WRITES - {Op.CLAIM}
+                    is_write = probe.opcodes[-1] in WRITES - {Op.CLAIM, Op.START_FEEDS}
                     error = error_of(probe, reply)
                     is_examined = probe.opcodes[-1] is Op.EXCHANGE and error not in UNEXAMINED
                     if is_examined or (is_write and not error):
