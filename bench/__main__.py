@@ -29,6 +29,7 @@ COMMANDS = {
     "rebuild": "5 min     five machines lose one, then the coordinator: downtime, time until whole",
     "actors": "5 min     calls of actors beside client.set, waits after faults, sleeping actors",
     "merging": "2 min     an update of a merging value beside Redis; 50 processes that share one",
+    "feeds": "3 min     rate and delay of feeds beside etcd's watch; what they cost writers",
     "everything": "45 min    all of these, into bench/results and docs/performance.md",
     "page": "1 s       regenerate that page and the README's figures from bench/results",
     "against": "2 min     this checkout against another: is a change faster?",

@@ -11,6 +11,7 @@ import sys
 import actors
 import compare
 import cores
+import feeds
 import footprint
 import group_cpu
 import groups
@@ -35,6 +36,7 @@ PARTS = {  # and the options of a quick run
     group_cpu: "--rotations 1",
     actors: "--rotations 1",
     merging: "--rotations 1",
+    feeds: "--rotations 1",
     leader_loss: "--times 2",
     footprint: "--rotations 1",
     growth: "--quick",

@@ -82,8 +82,8 @@ FIRST_TURN_SHARE = 1 / 3
 class Processes:
     """The calling processes of each library, started when they are first needed."""
 
-    def __init__(self, stack: ExitStack) -> None:
-        self._stack = stack
+    def __init__(self, stack: ExitStack, program: str = caller.__file__) -> None:
+        self._stack, self._program = stack, program
         self._started: dict[str, list[subprocess.Popen[str]]] = defaultdict(list)
 
     def of(self, library: str, count: int) -> list[subprocess.Popen[str]]:
@@ -92,7 +92,7 @@ class Processes:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
             # For each connection, redis-py would parse all authorities that the system trusts.
             variables = environment() | Quorate.search_path() | {"SSL_CERT_FILE": os.devnull}
-            process = subprocess.Popen([sys.executable, caller.__file__], env=variables, **pipes)
+            process = subprocess.Popen([sys.executable, self._program], env=variables, **pipes)
             started.append(self._stack.enter_context(process))
             self._stack.callback(process.kill)
         return started[:count]

@@ -133,6 +133,18 @@ LAYOUTS = {
         ),
         ("system", "quorate"),
     ),
+    "feeds": Layout(
+        "Medians; changes that all readers together got, and the CPU for each",
+        {"title": "", "load": "readers", "system": ""},
+        (
+            Column("changes/s", "ops_s", ",.0f"),
+            *LOAD_COLUMNS[1:3],
+            Column("readers' µs", "client_us", ",.1f"),
+            Column("nodes' µs", "nodes_us", ",.1f"),
+            Column("resets", "resets", "d", sum),
+        ),
+        ("system", "quorate"),
+    ),
     "cores": Layout(
         "Measured; µs are CPU time per operation",
         {"title": ""},
@@ -301,7 +313,7 @@ def measured(results: Results, layout: Layout) -> Table:
 def paired_ratio(ours: list[Row], theirs: list[Row]) -> str:
     """Format the throughput ratios ``ours / theirs`` per rotation: median, minimum, maximum."""
     found = ratios(ours, theirs)
-    if not found or ours == theirs or theirs[0].get("work") == "half":  # a fixed rate
+    if not found or ours == theirs or theirs[0].get("work") in ("half", "paced"):  # a fixed rate
         return ""
     return f"{statistics.median(found):.2f} x ({found[0]:.2f}-{found[-1]:.2f})"
 

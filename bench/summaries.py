@@ -108,6 +108,11 @@ PROGRAM_GOALS = (
     Goal("lock", "blocking", "quorate", 0.85, own="quorate, 2 groups"),
     Goal("lock", "8-processes", "quorate", 0.85, own="quorate, 2 groups"),
 )
+FEED_GOALS = tuple(
+    Goal(work, readers, "etcd", 1, figure)
+    for work, figure in (("burst", "ops_s"), ("catch-up", "ops_s"), ("paced", "p50_ms"))
+    for readers in ("1 on the leader", "1 on a follower", "50")
+)
 
 
 def verdict(is_met: bool) -> str:
@@ -306,12 +311,24 @@ def growth(results: Results) -> list[Summary]:
     return [(title, ["", "", *loads], rows, 2)]
 
 
+def feeds(results: Results) -> list[Summary]:
+    """What writers pay once the nodes keep changes for feeds."""
+    rows = [row for row in results.rows if "after_s" in row]
+    if not rows:
+        return []
+    rates = [f"{median(rows, name):,.0f}" for name in ("before_s", "after_s")]
+    cells = ["setData/s at 64x16", *rates, spread([r["after_s"] / r["before_s"] for r in rows])]
+    head = ["", "before the first feed", "after it", "after / before (min-max)"]
+    return [("A cluster without readers", head, [cells], 1)]
+
+
 Summaries = dict[str, Callable[[Results], list[Summary]]]
-SUMMARIES: Summaries = {"tenfold": tenfold, "growth": growth, "tree": large_tree}
+SUMMARIES: Summaries = {"tenfold": tenfold, "growth": growth, "tree": large_tree, "feeds": feeds}
 GOAL_TABLES: Summaries = {
     "compare": goals,
     "goals": goals,
     "programs": partial(goals, wanted=PROGRAM_GOALS, who="client"),
+    "feeds": partial(goals, wanted=FEED_GOALS),
     "tree": large_tree_goals,
     "failover": failover,
     "snapshot": pause,

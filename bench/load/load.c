@@ -6,6 +6,8 @@
  *          -o set|get|linear-get|create|ping   -R percent of gets among the sets
  *          -r operations per second in all (default: as fast as answers come)
  *          -f file of the tree   -e each key once, in place of -t and -u
+ *          -l with -e, at most so many keys of each connection
+ *          -d date each value: bytes 8 to 15 say when it was sent, in ns of CLOCK_MONOTONIC
  *
  * Every connection has keys of its own, filled in before the warm-up, and so knows what a right
  * answer is; a wrong one ends the program with code 1. Prints "begin" and "end" around each
@@ -44,13 +46,13 @@ enum { EVENTS_MAX = 256, READ_BYTES = 1 << 16, PATIENCE_SECONDS = 20, TREE_MAX =
 struct options options = {
     .run = "00000000", .value_bytes = 128, .window = 1, .keys = 1, .timeout_ms = 30000,
     .key_length = KEY_LENGTH_MAX, .parent_length = 21, .root_length = 14};
-const uint8_t *value;
+uint8_t *value;
 
 static const struct protocol *protocol = &zookeeper;
 static enum kind kind = SET;
-static unsigned read_percent;
+static unsigned read_percent, visits_max = TREE_MAX;
 static double rate;
-static bool visits_each;
+static bool visits_each, dates_values;
 static uint32_t *tree_versions, tree_size;
 static struct connection *connections;
 static unsigned connection_count = 1;
@@ -124,7 +126,7 @@ static bool plan(struct connection *c, struct operation *next, int64_t now) {
     }
     if (phase == DRAINING || (rate > 0 && due_ns(c->turn) > now))
         return false;
-    if (visits_each && c->visited++ >= c->key_count)
+    if (visits_each && (c->visited++ >= c->key_count || c->visited > visits_max))
         return false;
     if (rate > 0) {
         next->due_ns = due_ns(c->turn);
@@ -180,6 +182,8 @@ static void write_out(struct connection *c) {
 static void refill(struct connection *c) {
     int64_t now = now_ns();
     bool is_new = false;
+    if (dates_values)
+        put64(value + 8, now);
     while (c->idle_count && plan(c, c->idle[c->idle_count - 1], now)) {
         protocol->request(c, c->idle[--c->idle_count]);
         outstanding++;
@@ -449,7 +453,7 @@ static void choose_protocol(const char *name) {
 }
 
 /* Half of it does not compress and half does, as with most of what applications store. */
-static const uint8_t *make_value(size_t length) {
+static uint8_t *make_value(size_t length) {
     static const char text[] = "{\"host\":\"10.1.2.3\",\"port\":8080,\"state\":\"ready\"}";
     uint8_t *made = zeros(length + 8, 1);
     uint64_t random = 42;
@@ -464,7 +468,7 @@ int main(int argc, char **argv) {
     double seconds = 5, warmup = 1;
     char *list = NULL, *tree = NULL, *servers[64], run_name[9];
     unsigned server_count = 0, measurements = 1;
-    for (int option; (option = getopt(argc, argv, "p:s:n:w:t:u:m:S:k:o:R:r:T:f:e")) != -1;) {
+    for (int option; (option = getopt(argc, argv, "p:s:n:w:t:u:m:S:k:o:R:r:T:f:el:d")) != -1;) {
         switch (option) {
         case 'p': choose_protocol(optarg); break;
         case 's': list = optarg; break;
@@ -481,6 +485,8 @@ int main(int argc, char **argv) {
         case 'r': rate = atof(optarg); break;
         case 'f': tree = optarg; break;
         case 'e': visits_each = true; break;
+        case 'l': visits_max = atoi(optarg); break;
+        case 'd': dates_values = true; break;
         default: fail("what it takes stands at the head of load.c");
         }
     }

@@ -73,7 +73,7 @@ struct options {
 };
 
 extern struct options options;
-extern const uint8_t *value; /* value_bytes of it */
+extern uint8_t *value; /* value_bytes of it */
 
 struct protocol {
     const char *name;

@@ -82,6 +82,16 @@ def test_inserts_get_their_events_and_listings(tmp_path: Path) -> None:
     assert results.where(tables=2)[0]["ops_s"] > 0
 
 
+def test_readers_of_feeds_and_of_etcd_get_every_change(tmp_path: Path) -> None:
+    """A missing change would end the run. Each delay is positive, and shorter than the run."""
+    if not SYSTEMS["etcd"].version() or not programs.version("aetcd"):
+        pytest.skip("no aetcd or no etcd here: make bench-peers")
+    results = run(f"feeds {TINY} --seconds 0.2", tmp_path, {"feeds.LOADS": {"50": [0, 1, 2]}})
+    assert [row["ops_s"] > 0 for row in results.where(resets=0)] == [True] * 6
+    assert [0 < row["p50_ms"] < 540_000 for row in results.where(work="paced")] == [True] * 2
+    assert results.values("after_s")[0] > 0
+
+
 def test_the_large_tree_is_deleted_to_the_last_znode(tmp_path: Path) -> None:
     """Deleting the parents succeeds only if Python and C agree on every path."""
     line = "large-tree --nodes 1 --znodes 2500 --passes 1 --seconds 0.3 --rest 0.01"

@@ -1,9 +1,11 @@
-"""The benchmark of Python programs refuses wrong answers."""
+"""The benchmarks of Python programs refuse wrong answers."""
 
 from __future__ import annotations
 
 import pytest
 from caller import check_counted
+from feeds_reader import Tally
+from keys import VALUE_BYTES
 from libraries import replicated
 from programs import check_exclusive
 
@@ -21,6 +23,17 @@ def test_a_command_that_does_not_count_once_ends_the_run(answers: list[int]) -> 
     check_counted([6, 5, 7])
     with pytest.raises(AssertionError, match="counter"):
         check_counted(answers)
+
+
+@pytest.mark.parametrize("version", [8, 10], ids=["doubled", "lost"])
+def test_a_reader_needs_each_change_once_and_a_reset_delivers_none(version: int) -> None:
+    """After a reset, versions go on from those that it brought."""
+    tally, value = Tally({"/a": 2}, is_timed=False), bytes(VALUE_BYTES)
+    tally.reset({"/a": 7})
+    tally.change("/a", value, 8)
+    assert (tally.delivered, tally.skipped, tally.resets) == (1, 5, 1)
+    with pytest.raises(AssertionError, match="missing or repeated"):
+        tally.change("/a", value, version)
 
 
 def test_a_write_to_redis_counts_only_with_a_replica() -> None:
