@@ -26,6 +26,14 @@ STORIES = {
         "workers: [b'ann', b'bob']",
         "workers: [b'ann']",
     ],
+    "routing_table.py": [
+        "the router loads all routes",
+        "{'/shop': 'web1'}",
+        "{'/shop': 'web1', '/blog': 'web2'}",
+        "the router is down while two routes change",
+        "{'/shop': 'web3', '/blog': 'web2'}",
+        "{'/shop': 'web3'}",
+    ],
     "watch_settings.py": [
         "a process sees no settings",
         "a process sees workers=4",
