@@ -398,9 +398,9 @@ def test_the_shell_handles_access_and_objects(quorate: Installation) -> None:
             assert client.exists("/own") is None
 
 
-@runs("shell watch", "lock", "lead")
+@runs("shell watch", "shell feed", "lock", "lead")
 def test_commands_wait_for_other_clients(quorate: Installation) -> None:
-    """A watch reports a change, and a job runs, with a fence, only when its lock is free."""
+    """A watch and a feed report a change; a job runs, with a fence, only when its lock is free."""
     with quorate.cluster(1) as cluster:
         (node,) = quorate.start(cluster)
         servers = ("--servers", node.server)
@@ -411,6 +411,9 @@ def test_commands_wait_for_other_clients(quorate: Installation) -> None:
             watch = quorate.spawn("shell", *servers, "watch", "--count", 1, "/job")
             wait_until(lambda: client.set("/job", b"") and watch.poll() == 0, PATIENCE, "an event")
         quorate.wait_for(watch, "/job changed")
+        feed = quorate.spawn("shell", *servers, "feed", "/job")
+        quorate.wait_for(feed, "set     /job ''\ncursor")
+        feed.terminate()
         held = int(quorate("lock", *servers, "/job", *job, code=42))
         assert int(quorate("lead", *servers, "/service", *job, code=42)) > held > 0
 

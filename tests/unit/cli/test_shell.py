@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
 
@@ -242,3 +243,47 @@ def test_an_unreadable_znode_does_not_hide_its_siblings(capsys: pytest.CaptureFi
         assert "b b" in second
     run_line(shell, "cd /app/a")
     assert shell.place == "/app/a"
+
+
+def print_feed(**options: bool) -> None:
+    """Run ``feed`` on a reset with awkward paths and data, and on a deletion."""
+    shell, stat = make_shell(**options), Tree().stat("/")
+    znodes = {"/a\u202e": Znode("ü\x1b[2J\ncursor  9".encode(), stat), "/b": Znode(b"\xff\n", stat)}
+    batches = [
+        SimpleNamespace(is_reset=True, znodes=znodes, cursor="1"),
+        SimpleNamespace(is_reset=False, znodes={"/b": None}, cursor="2"),
+    ]
+    shell.client.feed = lambda _path, **_options: nullcontext(batches)
+    run_line(shell, "feed /")
+
+
+@pytest.mark.parametrize("is_exact", [False, True], ids=["terminal", "pipe"])
+def test_a_feed_prints_one_harmless_line_for_each_change(
+    is_exact: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """No path or data acts on a terminal, or passes for a cursor."""
+    print_feed(is_exact=is_exact)
+    assert capsys.readouterr().out.splitlines() == [
+        "reset   /",
+        r"set     /a\u202e 'ü\x1b[2J\ncursor  9'",
+        r"set     /b b'\xff\n'",
+        "cursor  1",
+        "deleted /b",
+        "cursor  2",
+    ]
+
+
+def test_a_feed_prints_one_line_of_json_for_each_batch(capsys: pytest.CaptureFixture[str]) -> None:
+    """Data is exact, in the same fields as for ``get``."""
+    print_feed(as_json=True)
+    reset, deletion = map(json.loads, capsys.readouterr().out.splitlines())
+    assert reset["is_reset"]
+    assert reset["znodes"]["/a\u202e"]["data"] == "ü\x1b[2J\ncursor  9"
+    assert reset["znodes"]["/b"] == {"data_base64": "/wo=", "stat": Tree().stat("/")._asdict()}
+    assert deletion == {"is_reset": False, "znodes": {"/b": None}, "cursor": "2"}
+
+
+def test_tab_completes_a_feed() -> None:
+    """Its name, its option and its path."""
+    for line, wanted in (("fe", "feed "), ("feed --a", "--after "), ("feed /a", "/app/")):
+        assert complete(line, line.split()[-1], COMMANDS, Tree().children) == [wanted]

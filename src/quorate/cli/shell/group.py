@@ -32,7 +32,8 @@ REQUEST_TIMEOUT_MS = 10_000
 COMMANDS: dict[str, click.Command] = {
     command.name or "": command
     for command in (
-        *(reading.ls, reading.tree, reading.get, reading.stat, reading.watch, reading.acl),
+        *(reading.ls, reading.tree, reading.get, reading.stat, reading.acl),
+        *(reading.watch, reading.feed),
         *(writing.create, writing.set_, writing.rm, writing.chacl, objects.call),
         *(reading.cd, reading.sync, reading.whoami, writing.auth),
     )
@@ -49,6 +50,7 @@ quorate shell ls -l /app                names, sizes, versions
 quorate shell get /app/greeting         its raw data
 quorate shell create /app/x hello       a new znode
 quorate shell watch -r /app             print changes until Ctrl-C
+quorate shell feed /app                 the subtree, then each change with its data
 quorate shell --json stat /app          for programs
 
 `quorate shell help` lists all commands, `quorate shell ls --help` explains one. Exit codes: 0 done,

@@ -9,8 +9,8 @@ import click
 from quorate.cli.columns import print_table
 from quorate.cli.shell.access import format_entry
 from quorate.cli.shell.objects import object_in
-from quorate.cli.shell.shell import Shell, describe
-from quorate.client import EventKind, NoAuth, NoNode, Stat
+from quorate.cli.shell.shell import Shell, data_for_json, describe
+from quorate.client import EventKind, NoAuth, NoNode, Stat, Znode
 from quorate.printable import printable
 
 DEPTH_MAX = 64
@@ -152,6 +152,39 @@ def watch(shell: Shell, recursive: bool, count: int | None, path: str) -> None:
                     return
         except KeyboardInterrupt:
             return
+
+
+@click.command("feed")
+@click.option("--after", metavar="CURSOR", help="Resume after a cursor that it has printed.")
+@click.argument("path", default=".")
+@click.pass_obj
+def feed(shell: Shell, after: str | None, path: str) -> None:
+    """Print a subtree, then each change with its data, until Ctrl-C."""
+    place = shell.path(path)
+    with suppress(KeyboardInterrupt), shell.client.feed(place, after=after) as batches:
+        for batch in batches:
+            if shell.as_json:
+                znodes = {name: _change_fields(znode) for name, znode in batch.znodes.items()}
+                shell.answer("", is_reset=batch.is_reset, znodes=znodes, cursor=batch.cursor)
+                continue
+            lines = [f"reset   {place}"] if batch.is_reset else []
+            lines += [_change_line(name, znode) for name, znode in batch.znodes.items()]
+            lines.append(f"cursor  {batch.cursor}")
+            # Escaped in a pipe too, where other people's text could pass for a line of its own.
+            shell.answer("\n".join(map(printable, lines)))
+
+
+def _change_fields(znode: Znode | None) -> dict[str, object] | None:
+    return None if znode is None else {**data_for_json(znode.data), "stat": znode.stat._asdict()}
+
+
+def _change_line(path: str, znode: Znode | None) -> str:
+    if znode is None:
+        return f"deleted {path}"
+    try:
+        return f"set     {path} {znode.data.decode()!r}"
+    except UnicodeDecodeError:
+        return f"set     {path} {znode.data!r}"
 
 
 @click.command("acl")

@@ -67,7 +67,7 @@ class Shell:
     ) -> None:
         """Print a znode's data or the object ``shown``, and its Stat if requested."""
         if self.as_json:
-            self.answer("", path=path, **_as_json(data), **shown, stat=stat._asdict())
+            self.answer("", path=path, **data_for_json(data), **shown, stat=stat._asdict())
             return
         if shown:
             print_json(shown["state"])
@@ -104,7 +104,7 @@ def describe(stat: Stat) -> str:
     return "\n".join(f"{name:<10}{value}" for name, value in lines)
 
 
-def _as_json(data: bytes) -> dict[str, str]:
+def data_for_json(data: bytes) -> dict[str, str]:
     """Data as text where it is text, else in base 64 under another name."""
     try:
         return {"data": data.decode()}
