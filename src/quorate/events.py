@@ -744,6 +744,12 @@ DISK_HAS_SPACE = Event(
     "the disk has space again, {free_bytes} bytes: accepting writes",
     "after disk_full",
 )
+ARCHIVE_FAILED = Event(
+    "archive_failed",
+    WARNING,
+    "the log archive has a problem: {reason}. The node goes on, but the archive may get a gap",
+    "a segment cannot be added to the log archive or removed from it (docs/disks.md)",
+)
 DATA_FULL = Event(
     "data_full",
     ERROR,

@@ -30,6 +30,7 @@ _STATE = {
     "quorate.groups.numbers": "zk_quorate_groups_numbers",
     "quorate.compiled": "zk_quorate_compiled",
     "quorate.uvloop": "zk_quorate_uvloop",
+    "quorate.log.archive": "zk_quorate_log_archive",
     "quorate.role": "zk_quorate_role",
     "quorate.leader": "zk_quorate_leader",
     "quorate.voters": "zk_quorate_voters",

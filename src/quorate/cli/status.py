@@ -81,6 +81,8 @@ def _show(status: ClusterStatus) -> None:
     for server in status.servers:
         if server.reason:
             click.echo(f"  {server.server}: {server.reason}")
+        if server.log_archive:
+            click.echo(f"  {server.server}: log archive: {server.log_archive}")
     for line in advice_lines(status.servers):
         click.echo(line)
 

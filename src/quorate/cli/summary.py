@@ -37,6 +37,7 @@ class ServerStatus:
     numbers are 0 unless it serves. ``lag`` is in transactions behind the newest one that any server
     has applied. ``reason`` says why there is no answer. ``group`` is 0 in a single cluster.
     ``compiled`` is None if the server does not tell. ``advice`` says how to make it faster.
+    ``log_archive`` describes its archive, if it has one.
     """
 
     server: str
@@ -54,6 +55,7 @@ class ServerStatus:
     group: int = 0
     compiled: bool | None = None
     advice: str = ""
+    log_archive: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +122,7 @@ def summarise(
             group=number,
             compiled={"0": False, "1": True}.get((found or {}).get(_COMPILED, "")),
             advice=_advice(found or {}),
+            log_archive=(found or {}).get("zk_quorate_log_archive", ""),
         )
         for (server, found), number in zip(answers, numbers, strict=True)
     ]

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from quorate import __version__
 from quorate.cluster.addresses import fingerprint, start_wait_ms
@@ -23,6 +23,7 @@ from quorate.node.admin.measures import Measures
 from quorate.node.admin.server_info import make_server_info
 from quorate.node.bootstrap import Bootstrap
 from quorate.node.clock import Clock
+from quorate.node.disk.archive_thread import archive_fields
 from quorate.node.disk.read_ahead import read_ahead
 from quorate.node.memory_limit import copies_bytes_max, feed_bytes_max, memory_limit_bytes
 from quorate.node.settings.node_settings import NodeSettings
@@ -34,6 +35,7 @@ from quorate.replication.reporter import INTERVAL_MS_MIN
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import OUTPUT_BYTES_MAX, ServiceSettings
+from quorate.storage.archive import ARCHIVE_NAME
 from quorate.storage.code_folder import CODE_NAME
 from quorate.storage.identity import Identity, load_identity
 from quorate.storage.real_disk import RealDisk
@@ -161,7 +163,10 @@ def keep_code(settings: NodeSettings, recovered: Recovered, *, is_program: bool)
     from quorate.node.classes.kept_code import KeptCode  # noqa: PLC0415 - only with classes
 
     is_new = recovered.snapshot is None and not recovered.entries
-    return KeptCode(settings.data, settings.objects, is_program=is_program, is_new=is_new)
+    keeps_all = settings.log_archive_bytes > 0 or (settings.data / ARCHIVE_NAME).exists()
+    return KeptCode(
+        settings.data, settings.objects, is_program=is_program, is_new=is_new, keeps_all=keeps_all
+    )
 
 
 def make_server(
@@ -193,8 +198,12 @@ def make_server(
         now_ms=clock.now_ms(),
         wall_ms=clock.wall_ms(),
     )
+
+    def progress() -> dict[str, Any]:
+        return server.progress() | archive_fields(store.archive, server.replica.log_state.offset_ms)
+
     server.service.words.view.info = make_server_info(
-        settings, server.progress, clock, measures, bootstrap.cluster_id.hex()
+        settings, progress, clock, measures, bootstrap.cluster_id.hex()
     )
     if settings.sasl_users is not None:
         server.service.authenticator.find_user = settings.sasl_users.find

@@ -55,6 +55,7 @@ from quorate.node.bootstrap import Bootstrap, located_by
 from quorate.node.checks.health import Watch
 from quorate.node.checks.object_watch import ObjectWatch
 from quorate.node.clock import clock_of
+from quorate.node.disk.archive_thread import ArchiveThread, archive_fields
 from quorate.node.disk.file_watch import FileWatch
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
@@ -241,6 +242,7 @@ class Node:
             measures,
         )
         self._preparer = PrepareThread(store.prepare_log)
+        self._archiver = ArchiveThread(store)
         self._scrubber = ScrubThread(
             store.scrub, post, self._corrupted, settings.scrub_every_ms / 1000
         )
@@ -309,6 +311,7 @@ class Node:
         self._disk.start()
         self._snapshots.start()
         self._preparer.start()
+        self._archiver.start()
         if self._audit_log is not None:
             self._audit_log.start()
         if self._settings.scrub_every_ms:
@@ -358,6 +361,7 @@ class Node:
         """The server's status, plus details of the process."""
         settings = self._settings
         server = self._server.status()
+        server |= archive_fields(self._store.archive, server["date_offset_ms"])
         return {
             **server,
             "warnings": warnings(server),
@@ -648,6 +652,8 @@ class Node:
         if self._has_teams() and not self._is_access_noted:
             self._is_access_noted = True
             self._disk.do_chore(self._store.note_access)
+        if (archive := self._store.archive) is not None:
+            archive.is_witness = self._settings.node_id in self._server.configuration().witnesses
         self._disk.seal_if_idle()
         self._files.check(self._disk.do_chore)
         if self._files.is_lost != self._are_files_lost:
@@ -759,6 +765,7 @@ class Node:
         self._scrubber.stop()
         self._files.stop()
         self._preparer.stop()
+        self._archiver.stop()
         self._peers.close()
         self._close_listeners()
         seconds = self._settings.drain_timeout_ms / 1000

@@ -6,13 +6,17 @@ the node last served, and the node joins anew only with another.
 
 The old files move to ``.removed-ID`` inside the directory, which may be a mount point. Until all
 have moved, that folder's name ends in ``.moving``, and the next start goes on after a crash.
+The log archive is emptied instead: in that folder it would never give way to the new node's data.
 """
 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
+from quorate.errors import DiskFailed
+from quorate.storage.archive import ARCHIVE_NAME, archived_names
 from quorate.storage.disk import Disk
 from quorate.storage.identity import load_identity
 from quorate.storage.notes import REMOVED_NAME
@@ -71,8 +75,13 @@ def set_aside(disk: RealDisk) -> Path:
             moving = path / f"{name}{_MOVING}"
             moving.mkdir(mode=0o700)
             disk.sync_directory()
+        archive = disk.folder(ARCHIVE_NAME)
+        with suppress(DiskFailed):  # the new node reports what is left
+            for name in archived_names(archive):
+                archive.remove(name)
+            archive.sync()
         for name in disk.names():
-            if not name.startswith(".") and name != "lost+found":
+            if not name.startswith(".") and name not in ("lost+found", ARCHIVE_NAME):
                 (path / name).rename(moving / name)
         disk.sync_directory()
         folder = moving.rename(path / moving.name.removesuffix(_MOVING))

@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 
 from quorate.consensus.entry import Entry
 from quorate.errors import DiskFailed
-from quorate.storage.disk import Disk
+from quorate.storage.disk import Disk, Folder
 from quorate.storage.log_reader import first_batch
 from quorate.storage.record import SEGMENT_HEADER_BYTES, Stamp, decode_segment_header, segment_key
 from quorate.storage.recovery import SegmentUse, segment_name
@@ -50,7 +50,7 @@ class Archive:
     """The archive of an open data directory. Safe to use from several threads.
 
     Attributes:
-        is_on: it takes segments. If not, it keeps those that it has until their space is needed.
+        is_witness: set by the driver; a witness's log has no data worth keeping.
         spare_bytes: how much ``make_room`` can free.
         coverage: as of the last ``tidy``.
     """
@@ -69,9 +69,14 @@ class Archive:
         self._is_synced = True
         self._tidies = 0
         self._foreign = self._not_taken = self._not_dropped = ""  # problems
-        self.is_on = settings.archive_bytes > 0
+        self.is_witness = False
         self.spare_bytes = 0
         self.coverage = Coverage(0, None, "")
+
+    @property
+    def is_on(self) -> bool:
+        """Whether it takes segments. If not, it keeps the old ones until their space is needed."""
+        return self._bytes_max > 0 and not self.is_witness
 
     def take(self, segment: SegmentUse) -> bool:
         """Move a segment here from the log; if False, the file is where it was."""
@@ -225,6 +230,11 @@ def open_archive(disk: Disk, stamp: Stamp, settings: StorageSettings) -> Archive
     archive = Archive(disk, stamp, settings)
     archive.make_room(settings.reserve_bytes + settings.segment_bytes)
     return archive
+
+
+def archived_names(folder: Folder) -> list[str]:
+    """The files of an archive, without those of other programs; may raise ``DiskFailed``."""
+    return [name for name in folder.names() if _NAME.fullmatch(name)]
 
 
 def free_bytes_for(wanted_bytes: int, disk: Disk, archive: Archive | None) -> int:

@@ -395,6 +395,7 @@ class SnapshotStore:
     def create_temporary(self, name: str) -> File:
         """Begin a temporary file, replacing a stale one."""
         assert name.endswith(TEMPORARY_SUFFIX)
+        free_bytes_for(self.settings.reserve_bytes, self._disk, self._archive)
         with self._names_lock:
             if name in self._disk.names():
                 self._disk.remove(name)

@@ -235,7 +235,8 @@ class Store:
         Raises:
             DiskFailed: free space could not be measured.
         """
-        return self._disk.free_bytes() + (0 if self.archive is None else self.archive.spare_bytes)
+        # In this order, so that a segment that is dropped in between is not missed.
+        return (0 if self.archive is None else self.archive.spare_bytes) + self._disk.free_bytes()
 
     def persist(self, steps: Sequence[Persist]) -> None:
         """Carry out the steps in order; all are durable on return.

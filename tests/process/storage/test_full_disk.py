@@ -96,6 +96,22 @@ def test_the_full_disk_of_a_leader_costs_no_client_an_error(tmp_path: Path) -> N
         assert clients.check([leader.server]) == []
 
 
+def test_an_archive_that_is_larger_than_the_disk_refuses_no_write(tmp_path: Path) -> None:
+    """It gives way to the log, and to another program that takes the free space."""
+    cluster = SteadyCluster(tmp_path, 1, [*OPTIONS, "--log-archive", "1GiB"], election_seconds=1)
+    node = cluster.nodes[1]
+    with small_disk(node.directory), cluster:
+        cluster.start()
+        with client(node.server) as kazoo:
+            kazoo.create("/a")
+            for number in range(400):
+                kazoo.set("/a", bytes(MIB // 4))
+                if number == 300:
+                    occupy(node, 6 * MIB)
+        assert node.status()["log_archive"]["oldest_index"] > 100
+        assert "the disk is full" not in node.log
+
+
 def test_full_disks_refuse_writes_and_serve_reads_until_there_is_space(tmp_path: Path) -> None:
     """All three are full: reads are answered, a write says that it did not happen."""
     with cluster_on_small_disks(tmp_path) as cluster:

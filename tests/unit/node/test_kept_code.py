@@ -133,6 +133,17 @@ def test_the_versions_used_longest_ago_go_once_the_node_serves(
     assert len([*data.glob("code/*.py")]) == 2
 
 
+def test_no_version_is_removed_beside_a_log_archive(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A rewind may ask for any of them."""
+    monkeypatch.setattr(versions, "VERSIONS_MAX", 1)
+    data, kinds = tmp_path / "data", [till(tmp_path, price) for price in range(2)]
+    start(data, kinds[0])
+    tidy(KeptCode(data, kinds[1:], is_program=False, is_new=False, keeps_all=True))
+    assert start(data).find(b"Till", kinds[0].fingerprint) is not None
+
+
 def test_findings_refuse_only_a_text_that_is_not_kept(tmp_path: Path) -> None:
     """A stricter check does not lock a node out of its data."""
     data, kind = tmp_path / "data", till(tmp_path, "time.time()")

@@ -72,6 +72,7 @@ def node(tmp_path: Path, *, voters: tuple[int, ...] = (1,)) -> MetricSources:
     measures.disk_write.observe(0.002)
     return MetricSources(
         status=server.status()
+        | {"log_archive": {"bytes": 0, "oldest_index": 1, "oldest_date_ms": 9, "problem": ""}}
         | {"linked": [2], "tls": {"certificates_not_after_seconds": {"peers": 2e9}}},
         store=StoreStatistics(3, 1, 100, 1, 0, 5, 0, 0, 0, 1),
         measures=measures,

@@ -63,6 +63,16 @@ def test_setting_aside_goes_on_after_a_crash(
     refuse_foreign(disk.names())
 
 
+def test_the_archive_is_emptied(disk: RealDisk) -> None:
+    """The new node neither continues it nor lacks its space; other programs' files stay."""
+    for name in ("wal-0000000000000001.q", "notes.txt"):
+        disk.folder("archive").touch(name)
+    set_aside(disk)
+    assert not list(disk.path.rglob("wal-*"))
+    assert disk.folder("archive").names() == ["notes.txt"]
+    refuse_foreign(disk.names())
+
+
 def test_older_files_of_the_same_id_are_kept(disk: RealDisk) -> None:
     """A restored cluster gives the same ids again."""
     first = set_aside(disk)

@@ -24,6 +24,22 @@ def test_an_empty_disk_has_no_names(disk):
     assert disk.names() == []
 
 
+def test_a_file_moves_into_a_folder(disk):
+    """The folder is empty until then, and removing a file twice is no error."""
+    folder = disk.folder("old")
+    assert folder.names() == []
+    disk.open("a", create=True).write(0, b"hello")
+    disk.move("a", "old")
+    folder.touch("a")
+    folder.touch("b")
+    folder.sync()
+    assert (disk.names(), folder.names()) == (["old"], ["a", "b"])
+    assert (folder.size("a"), folder.open("a").read(0, 9)) == (5, b"hello")
+    folder.remove("a")
+    folder.remove("a")
+    assert folder.names() == ["b"]
+
+
 def test_written_bytes_are_read_back(disk):
     """Reads see writes before any sync."""
     file = disk.open("a", create=True)

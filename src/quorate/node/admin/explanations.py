@@ -7,6 +7,7 @@ of an older release, which lacks keys.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import UTC, datetime
 from typing import Any
 
 Status = dict[str, Any]
@@ -68,8 +69,25 @@ def reasons(status: Status) -> list[str]:
 
 def warnings(status: Status) -> list[str]:
     """What needs attention although it costs no tolerance now."""
-    kinds = (_restore, _group, _certificates, _releases, _feature_level)
+    kinds = (_restore, _group, _certificates, _releases, _feature_level, _archive)
     return [warning for kind in kinds for warning in kind(status)]
+
+
+def describe_archive(archive: Status) -> str:
+    """The size of a log archive, and how far back it reaches."""
+    size = f"{archive['bytes'] / (1 << 20):,.1f} MiB"
+    if not archive["on"]:
+        return f"off; {size} remain in the folder `archive`"
+    if archive["oldest_index"] is None:
+        return f"{size}, no entry yet"
+    date = datetime.fromtimestamp(archive["oldest_date_ms"] // 1000, UTC)
+    return f"{size}, complete since {date:%Y-%m-%dT%H:%M:%SZ} (index {archive['oldest_index']})"
+
+
+def _archive(status: Status) -> list[str]:
+    if not status.get("log_archive", {}).get("problem"):
+        return []
+    return [f"the log archive of node {status['node_id']} fails; see `archive_failed` in its log"]
 
 
 def _restore(status: Status) -> list[str]:

@@ -72,6 +72,14 @@ def _group(key: str) -> Callable[[MetricSources], Any]:
     return lambda sources: sources.status.get("group", {}).get(key)
 
 
+def _archive(key: str, convert: Callable[[Any], Any] = int) -> Callable[[MetricSources], Any]:
+    def read(sources: MetricSources) -> Any:
+        value = sources.status.get("log_archive", {}).get(key)
+        return None if value is None else convert(value)
+
+    return read
+
+
 def _by_path(sources: MetricSources, amounts: dict[bytes, Allowance], what: str) -> Samples:
     shown = amounts.items() if sources.shows_paths else ()
     return [((path.decode(),), n) for path, it in shown if (n := getattr(it, what)) >= 0]
@@ -345,6 +353,15 @@ _DISK = (
            lambda p: p.store.bytes_written),
     Metric("quorate_wal_segments", "gauge", "WAL segments that hold entries.",
            lambda p: p.store.segments),
+    Metric("quorate_log_archive_bytes", "gauge", "Size of the log archive; absent without one.",
+           _archive("bytes")),
+    Metric("quorate_log_archive_oldest_index", "gauge",
+           "Index from which the log archive and the log have no gap.", _archive("oldest_index")),
+    Metric("quorate_log_archive_oldest_timestamp_seconds", "gauge",
+           "Date from which the log archive and the log have no gap.",
+           _archive("oldest_date_ms", lambda ms: ms // 1000)),
+    Metric("quorate_log_archive_failing", "gauge",
+           "1 while the log archive cannot take or drop segments.", _archive("problem", bool)),
     Metric("quorate_snapshot_index", "gauge", "Index of the newest snapshot here; 0: none.",
            lambda p: p.store.snapshot_index),
     Metric("quorate_snapshot_bytes", "gauge",

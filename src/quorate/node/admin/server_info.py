@@ -18,7 +18,7 @@ from typing import Any
 
 from quorate import __version__
 from quorate.compiling.sources import is_compiled
-from quorate.node.admin.explanations import missing_links, reasons, warnings
+from quorate.node.admin.explanations import describe_archive, missing_links, reasons, warnings
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.process_usage import count_descriptors
 from quorate.node.clock import Clock
@@ -119,6 +119,8 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
         is_pledged = status["group"]["awaits_others"] and status["group"]["map_version"] >= 0
         if (status["group"]["why_not_serving"] or is_pledged) and status["leader"]:
             state["quorate.group.refused"] = "1"
+    if "log_archive" in status:
+        state["quorate.log.archive"] = describe_archive(status["log_archive"])
     if notes := _notes(status):
         state["quorate.notes"] = "\t".join(" ".join(note.split()) for note in notes)
     if waiting := [each["name"] for each in status["objects"] if each["waiting"]]:

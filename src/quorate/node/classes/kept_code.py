@@ -144,6 +144,7 @@ class KeptCode(KeptClasses):
         offered: stored now.
         is_program: as above.
         is_new: the directory has no log.
+        keeps_all: no version is removed, because entries in the log archive may need it.
 
     Attributes:
         names: the classes that it has code for.
@@ -154,9 +155,16 @@ class KeptCode(KeptClasses):
     """
 
     def __init__(
-        self, data: Path, offered: Sequence[ObjectClass], *, is_program: bool, is_new: bool
+        self,
+        data: Path,
+        offered: Sequence[ObjectClass],
+        *,
+        is_program: bool,
+        is_new: bool,
+        keeps_all: bool = False,
     ) -> None:
         super().__init__(data, is_program=is_program)
+        self._keeps_all = keeps_all
         self._environment = Environment(self._folder, is_new=is_new)
         self._environment.add({name for kind in offered for name in kind.code.libraries})
         for kind in offered:
@@ -192,6 +200,7 @@ class KeptCode(KeptClasses):
                 self.earlier_environment = ""
             if not self.earlier_environment and server.is_serving():
                 self._environment.renew()
-                self._versions.prune()
+                if not self._keeps_all:
+                    self._versions.prune()
                 return True
         return False

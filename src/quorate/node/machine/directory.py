@@ -18,6 +18,7 @@ import threading
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from time import monotonic
 from typing import Final
 
 from quorate.errors import QuorateError, RemoteProtocolError, StorageError, WrongDirectory
@@ -25,9 +26,10 @@ from quorate.machines.agent import Key, Memory
 from quorate.machines.records import Machine, decode, encode
 from quorate.node.machine.settings import MachineSettings
 from quorate.platforms import sync_path
+from quorate.storage.archive import ARCHIVE_NAME, archived_names
 from quorate.storage.identity import Identity, load_identity, save_identity
 from quorate.storage.read_only import ReadOnlyDisk
-from quorate.storage.real_disk import LOCK_NAME, RealDisk, failing
+from quorate.storage.real_disk import LOCK_NAME, RealDisk, RealFolder, failing
 from quorate.storage.space import SpaceGauge
 from quorate.storage.whole_file import read_whole, replace_whole
 
@@ -35,6 +37,7 @@ _IDENTITY: Final = "machine.json"
 _MEMORY: Final = "plan.json"
 _TEMPORARY: Final = "machine.tmp"
 _DELETED: Final = "deleted-"
+_MEASURE_SECONDS: Final = 5.0
 _REPLICA: Final = re.compile(r"group-(\d+)-node-(\d+)")
 _OFFER: Final = re.compile(r"restored-group-([1-9][0-9]*)")
 
@@ -75,6 +78,7 @@ class MachineDirectory:
         self._disk = RealDisk(path)
         self._reserve_bytes: int = settings.values["disk_reserve_bytes"]
         self._gauge = SpaceGauge(self._reserve_bytes)
+        self._archived_bytes, self._measure_at_seconds = 0, 0.0
         address, fingerprint = settings.address, settings.secret.fingerprint
         own = _Identity(secrets.token_hex(8), settings.name, str(address), fingerprint)
         if (stored := read_whole(self._disk, _IDENTITY)) is None:
@@ -109,7 +113,20 @@ class MachineDirectory:
     def spare_bytes(self) -> int:
         """The free space above the nodes' reserve; 0 while they would find the disk full."""
         self._gauge.update(self._disk.free_bytes())
-        return 0 if self._gauge.is_full else self._gauge.free_bytes - self._reserve_bytes
+        if self._gauge.is_full:
+            return 0
+        return self._gauge.free_bytes - self._reserve_bytes + self._in_archives()
+
+    def _in_archives(self) -> int:
+        """The size of the replicas' log archives, which would give way to a new replica."""
+        if monotonic() >= self._measure_at_seconds:
+            self._archived_bytes, self._measure_at_seconds = 0, monotonic() + _MEASURE_SECONDS
+            for key in self.directories():
+                folder = RealFolder(self.path_of(key) / ARCHIVE_NAME)
+                with suppress(StorageError):  # newest first, since the oldest may be dropped now
+                    for name in reversed(archived_names(folder)):
+                        self._archived_bytes += folder.size(name)
+        return self._archived_bytes
 
     def directories(self) -> list[Key]:
         """The replicas that have a directory."""

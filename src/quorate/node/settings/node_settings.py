@@ -529,6 +529,11 @@ def _check(settings: NodeSettings) -> None:
     if settings.admin_subjects and settings.tls.admin_tls != "mutual":
         raise SettingsError("--admin-subjects names certificates, so it needs --admin-tls mutual")
     check_super_digest(settings.super_digest, settings.digest_algorithm)
+    if 0 < settings.log_archive_bytes < settings.segment_bytes:
+        raise SettingsError(
+            "--log-archive is less than --segment-size, so it could keep no segment; raise it, or "
+            "turn it off with 0B"
+        )
     if settings.slow_disk_ms < 1:
         raise SettingsError("--slow-disk must be at least 1ms")
     used: dict[Address, str] = {}

@@ -713,7 +713,9 @@ class Host:
     def _tick_once(self) -> None:
         core = self.core
         if core is not None:
-            if not self.disk.is_dead and self.gauge.update(self.disk.free_bytes()):
+            assert self._store is not None
+            self._store.tidy_archive()
+            if not self.disk.is_dead and self.gauge.update(self._store.free_bytes()):
                 core.control(DiskSpace(self.gauge.is_full))
             core.tick(self.clock.now_ms(), self.clock.wall_ms())
             if not core.is_quiet():

@@ -1,0 +1,73 @@
+"""The log archive on real nodes: what an operator sees, witnesses, and a roll-back."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+
+import pytest
+
+from quorate.storage.recovery import segment_name
+from support.harness import PATIENCE, Node, SteadyCluster, run_quorate, wait_until
+from support.kazoo_client import client
+from support.releases import release_environ
+
+pytestmark = pytest.mark.process
+
+SMALL = ["--segment-size", "64KiB", "--snapshot-every", "64KiB", "--log-memory", "1MiB"]
+OPTIONS = [*SMALL, "--log-archive", "256KiB"]
+
+
+def write_until(node: Node, condition, what: str) -> None:
+    with client(node.server) as kazoo:
+        kazoo.ensure_path("/a")
+
+        def step():
+            for _ in range(10):
+                kazoo.set("/a", bytes(20_000))
+            return condition()
+
+        wait_until(step, PATIENCE, what)
+
+
+def archive(node: Node) -> dict:
+    return node.status()["log_archive"]
+
+
+def test_the_operator_sees_what_the_archive_covers_and_when_it_fails(tmp_path):
+    """The node keeps the size and serves throughout; a witness archives nothing."""
+    began = time.time()
+    with SteadyCluster(tmp_path, 1, OPTIONS, election_seconds=1) as cluster:
+        cluster.start()
+        node = cluster.leader()
+        write_until(node, lambda: (archive(node)["oldest_index"] or 0) > 20, "it drops the oldest")
+        assert 0 < archive(node)["bytes"] <= 256 << 10
+        assert began - 1 < archive(node)["oldest_date_ms"] / 1000 < time.time() + 1
+        assert "\nquorate_log_archive_oldest_timestamp_seconds " in node.page("/metrics")[1]
+        for number in range(1, 2_000):  # no segment can take the name of a folder
+            with suppress(FileExistsError):
+                (node.data / "archive" / segment_name(number)).mkdir()
+        write_until(node, lambda: "the log archive has a problem" in node.log, "it reports")
+        shown = run_quorate("status", "--servers", node.server).stdout
+        assert "MiB, complete since 2" in shown
+        assert "the log archive of node 1 fails" in shown
+        witness = cluster.newcomer(2, [*OPTIONS, "--join-as", "witness"])
+        witness.start()
+        witness.wait_logged("is a witness now")
+        wait_until(lambda: "log_archive" not in witness.status(), PATIENCE, "it has none")
+
+
+@pytest.mark.parametrize("release", ["adf6ff7", "7f81bcd", "d4f4c14a"])
+def test_an_earlier_release_ignores_the_archive(tmp_path, release):
+    """It starts beside the folder, and the inspection finds nothing wrong."""
+    with SteadyCluster(tmp_path, 1, [*OPTIONS, "--feature-level-max", "0"], 1) as cluster:
+        node = cluster.nodes[1]
+        node.start()
+        cluster.wait_serving()
+        write_until(node, lambda: archive(node)["bytes"], "it archives")
+        node.terminate()
+        assert run_quorate("log", "verify", str(node.data)).returncode == 0
+        node.options, node.environ = SMALL, release_environ(release)
+        node.start()
+        cluster.wait_serving()
+        write_until(node, lambda: True, "it takes writes")
