@@ -96,6 +96,7 @@ def test_a_stopped_reader_costs_its_node_no_memory(tmp_path):
 def shell_feed(hosts, *words):
     """The shell in a process of its own, and a function that reads its next batch."""
     command = quorate_command("shell", "--servers", hosts, "--json", "feed", *words)
+    command = ["env", "--default-signal=INT", *command]  # a run in the background ignores SIGINT
     pipe = subprocess.PIPE
     with subprocess.Popen(command, env=environment(), stdout=pipe, stderr=pipe) as shell:
         try:

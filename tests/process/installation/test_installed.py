@@ -412,7 +412,7 @@ def test_commands_wait_for_other_clients(quorate: Installation) -> None:
             wait_until(lambda: client.set("/job", b"") and watch.poll() == 0, PATIENCE, "an event")
         quorate.wait_for(watch, "/job changed")
         feed = quorate.spawn("shell", *servers, "feed", "/job")
-        quorate.wait_for(feed, "set     /job ''\ncursor")
+        quorate.wait_for(feed, "reset   /job")
         feed.terminate()
         held = int(quorate("lock", *servers, "/job", *job, code=42))
         assert int(quorate("lead", *servers, "/service", *job, code=42)) > held > 0
