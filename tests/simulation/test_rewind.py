@@ -59,6 +59,7 @@ class Recorded:
             replacing(Replica, "_apply", apply)(patches)
             replacing(Store, "persist", persist)(patches)
             self.counts["elections"] = run.run().elections
+            self.nodes = [node for node in self.nodes if node.alive]
             for node in self.nodes:  # a node may apply an entry before its own disk has it
                 node._store.persist(node._queue)
 

@@ -91,7 +91,7 @@ class History:
 
     def survey(self, since: int = 0, report: Callable[[int, int], None] = lambda *_: None) -> None:
         """Read the files that have entries from ``since`` on; ``report`` how many are done."""
-        segments = self._list()
+        segments = self._list() or self._list()  # the node may have recycled all that were listed
         for at, segment in enumerate(segments):
             report(at, len(segments))
             following = segments[at + 1] if at + 1 < len(segments) else None

@@ -43,11 +43,11 @@ def read_until(_: click.Context, __: click.Parameter, text: str | None) -> Until
     if text is None:
         return Until()
     try:
-        if not text.isdigit():
-            date = datetime.fromisoformat(text).astimezone(UTC)
+        if text.isdigit():
+            if 0 < int(text) < ANY_INDEX:
+                return Until(last=int(text))
+        elif (date := datetime.fromisoformat(text).astimezone(UTC)) > _EPOCH:
             return Until(date_ms=(date - _EPOCH) // _MILLISECOND)
-        if 0 < int(text) < ANY_INDEX:
-            return Until(last=int(text))
     except (ValueError, OverflowError, OSError):
         pass
     raise UsageError(
