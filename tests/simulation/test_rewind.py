@@ -20,6 +20,7 @@ from quorate.replication.replica import Replica
 from quorate.service.change_search import Findings, SearchedTree
 from quorate.service.rewind import BEGINNING, Rewind, Until, base_of
 from quorate.storage.history import History
+from quorate.storage.record import TRUNCATE
 from quorate.storage.store import Store
 from quorate.tree.tree import Tree
 from support.rewinds import ARCHIVING, history_of
@@ -97,28 +98,23 @@ def test_a_rewind_to_any_index_equals_the_tree_as_it_was(seed):
     assert Recorded(seed).check()["indexes"]
 
 
-def _keeps_the_tail(original, history, *problem):
-    committed, history.committed = history.committed, 1 << 60
-    original(history, *problem)
-    history.committed = committed
-
-
 MUTANTS = {
     "ignores truncations": replacing(
-        History, "_take", lambda original, *it: original(*it[:3], [r for r in it[3] if r[0] != 3])
+        History,
+        "_take",
+        lambda original, *it: original(*it[:3], [r for r in it[3] if r[0] != TRUNCATE]),
     ),
     "stops late": replacing(Rewind, "run", lambda original, it, to: original(it, Until(to[0] + 1))),
     "stops early": replacing(
         Rewind, "run", lambda original, it, to: original(it, Until(to[0] - 1))
     ),
     "ignores gaps": replacing(History, "reach", lambda it, _: it._pieces[-1].last),
-    "trusts the entries before a gap": replacing(History, "_note_gap", _keeps_the_tail),
 }
 
 
 @pytest.mark.long
 def test_the_seeds_catch_each_mutant():
-    """So the runs have truncations, gaps, and uncommitted entries before a gap."""
+    """So the runs have truncations and gaps."""
     left = dict(MUTANTS)
     for seed in range(0, 200, 2):
         recorded = Recorded(seed)

@@ -131,6 +131,8 @@ class History:
                 problem = "is from another data directory"
             elif decoded is not None and decoded.header.number == number:
                 return _Segment(number, name, decoded.header)
+        if number not in segment_numbers(disk):  # it was recycled a moment ago
+            return None
         return _Segment(number, name, None, f"{name} {problem}")
 
     def _has_later_group(self, file: File, number: int, offset: int, sequence: int) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate import connect_sync
-from support.harness import HOST, PATIENCE, SteadyCluster, run_quorate, wait_until
+from support.harness import HOST, PATIENCE, Cluster, SteadyCluster, run_quorate, wait_until
 from support.rewinds import answer, invoke
 
 pytestmark = pytest.mark.process
@@ -16,7 +16,7 @@ def test_a_restored_rewind_repeats_no_fence_and_no_session(tmp_path):
     used = 0
     for turn in range(3):
         earlier, backup = tmp_path / f"{turn - 1}.q", tmp_path / f"{turn}.q"
-        with SteadyCluster(tmp_path / str(turn), 1) as cluster:
+        with Cluster(tmp_path / str(turn), 1) as cluster:
             node = cluster.nodes[1]
             if turn:
                 member = ("--data", node.data, "--id", 1, "--cluster", f"1={HOST}:{node.peer_port}")

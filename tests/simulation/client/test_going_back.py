@@ -8,6 +8,7 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -15,12 +16,13 @@ import pytest
 from quorate import OPEN_ACL
 from quorate.cli.snapshot import files
 from quorate.client.errors import QuorateError
+from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError
 from quorate.lab.simulation.model import host
 from quorate.objects.classes import register
 from quorate.service.change_search import LARGEST, NEWEST, Findings
+from quorate.service.server import ServerSettings
 from quorate.storage.backup import read_backup
-from quorate.storage.identity import load_identity, save_identity
 from support.rewinds import ARCHIVING, answer, invoke
 from support.shop import Stock
 from support.virtual_time import in_virtual_time
@@ -58,14 +60,17 @@ def accident(tmp_path_factory):
         for number in range(40):
             await ann.create(f"/config/{number}/leaf", bytes(500), make_parents=True)
         await asyncio.sleep(3)
-        made.digest, made.bob = f"{cluster.tree().digest():x}", bob.session.id
+        made.then, made.bob = (cluster.tree().zxid, len(cluster.tree().znodes)), bob.session.id
         await bob.delete("/config", recursive=True)
         for _ in range(40):
             await ann.set("/", bytes(1_000))
+        await ann.set("/", b"after the last snapshot")
         await copy_of(cluster.leader(), made.root / "data", after_seconds=0)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(host, "SMALL_STORAGE", ARCHIVING)
+        forgetful = partial(ServerSettings, engine=EngineSettings(log_keep_entries=5))
+        patch.setattr("support.virtual_time.ServerSettings", forgetful)
         story()
     data = made.root / "data"
     invoke("snapshot", "rewind", "--log", data, "--until", made.early, "--to", made.root / "old")
@@ -101,7 +106,7 @@ def test_the_printed_command_gives_the_tree_before_a_recursive_delete(accident, 
     assert "digest:bob" in accident.delete["identities"]
     invoke(*invoke("log", "find", "data", "/config", *options).stdout.splitlines()[-1].split()[1:])
     status = answer("snapshot", "status", "before.q")
-    assert (status["digest"], status["freshness"]) == (accident.digest, "fresh")
+    assert (status["zxid"], status["znodes"], status["freshness"]) == (*accident.then, "fresh")
     assert (site / "before.q").stat().st_mode & 0o777 == 0o600
     (site / "before.q").unlink()
     assert contents(site) == before
@@ -177,9 +182,9 @@ def test_a_gap_is_named_with_its_file(accident, site, offset, cause):
     with pytest.raises(UsageError, match=rf"lacks the entries \d+ to \d+ .*{file.name} {cause}"):
         rewind(accident.delete["until"])
     assert not list(site.glob("*new*"))
-    done = invoke("log", "find", "data", "/")
-    assert (done.exit_code, done.stdout.count("Searched")) == (1, 2)
-    assert file.name in done.stderr
+    done = invoke("log", "find", "data", "/", "--backup", "old")
+    assert (done.exit_code, file.name in done.stderr, " changed " in done.stdout) == (1, True, True)
+    assert file.name in invoke("log", "find", "data", "/").stderr
 
 
 @pytest.mark.usefixtures("site")

@@ -7,14 +7,17 @@ from itertools import count
 
 import pytest
 
-from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotMeta
+from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
 from quorate.errors import UsageError
+from quorate.lab.mutants.mutant import replacing
 from quorate.lab.simulation.model.disk import VirtualDisk, VirtualFile
 from quorate.replication.batch import encode_entry, encode_note
 from quorate.replication.log_state import date_note
 from quorate.service.rewind import BEGINNING, Rewind, Until
+from quorate.storage.history import History
 from quorate.storage.store import Store
 from quorate.tree.tree import Tree
+from support.mutants import catches
 from support.rewinds import ARCHIVING, history_of
 
 
@@ -70,6 +73,25 @@ def test_the_node_may_append_and_move_segments_before_any_read(archive_bytes, mo
         if len(writer.entries) == 7:
             break
     assert moment > 30
+
+
+def _keeps_the_tail(original, history, *problem):
+    committed, history.committed = history.committed, 1 << 60
+    original(history, *problem)
+    history.committed = committed
+
+
+@catches(replacing(History, "_note_gap", _keeps_the_tail))
+def test_entries_that_a_snapshot_has_replaced_are_a_gap():
+    """A deposed leader's last entries get no truncation record if it catches up that way."""
+    writer = Writer()
+    writer.append(b"committed")
+    writer.go_on()
+    chunk = SnapshotChunk(SnapshotMeta(20, 2, b""), 0, b"state", last=True, discard_log=True)
+    writer.store.persist([Persist(1, chunk=chunk), Persist(2, entries=[Entry(21, 2, 0, b"")])])
+    history = history_of(writer.disk)
+    assert list(history.entries(0)) == writer.entries[:1]
+    assert "lacks the entries 2 to 20 (the node got a snapshot" in history.gap_after(1)
 
 
 def test_damage_in_the_newest_segment_does_not_pass_for_the_end():

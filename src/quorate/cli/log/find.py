@@ -105,6 +105,8 @@ class _Search:
                 "its log continues, or use another node's directory"
             )
         first = self.ranges[0]["first_index"]
+        if backup is None and first > 1 and (gap := history.gap_after(0)):
+            past.warn(gap)
         if backup is None and history.first < first:
             past.warn(f"to search the entries {history.first} to {first - 1}, pass a --backup")
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,7 @@ from quorate.cli.live import bar
 from quorate.cli.options import naming
 from quorate.cli.progress import Progress
 from quorate.cli.snapshot import bundle
-from quorate.consensus.entry import ANY_INDEX
+from quorate.consensus.entry import ANY_INDEX, Entry
 from quorate.errors import CorruptData, DiskFailed, StorageError, UsageError
 from quorate.node.classes.environment import Environment
 from quorate.node.classes.kept_code import KeptClasses
@@ -116,18 +115,25 @@ class Past:
             raise UsageError(f"the node of {directory} has never served; use one that has")
         self.identity: Identity = identity
         self.backup = None if backup is None else self._open_backup(backup)
+        self._snapshots = SnapshotStore(disk, identity.files_id, StorageSettings())
+        self._applied = {(index, epoch) for index, epoch, _ in self._snapshots.candidates()}
         archive = directory / ARCHIVE_NAME
         self.history = History(
             disk,
             ReadOnlyDisk(archive, may_be_used=True) if archive.is_dir() else None,
             Stamp(identity.files_id, identity.directory_id, identity.node_id),
-            commit_in if identity.peers else attrgetter("index"),  # a single node commits alone
+            self._commit_in,
         )
         self.history.survey(
             self.backup.meta.index if self.backup else 0, partial(self._show, "files checked")
         )
         if self.history.is_withheld:
             raise UsageError(f"{directory} is of a witness, which holds no data; use another node")
+
+    def _commit_in(self, entry: Entry) -> int:
+        """A node that has never had a peer commits alone."""
+        is_committed = not self.identity.peers or (entry.index, entry.epoch) in self._applied
+        return entry.index if is_committed else commit_in(entry)
 
     def _open_backup(self, file: Path) -> Base:
         own, group = self.identity.cluster_id.hex(), 0
@@ -152,8 +158,7 @@ class Past:
 
     def own_bases(self) -> list[Base]:
         """The empty tree and the directory's snapshots, oldest first."""
-        store = SnapshotStore(self._disk, self.identity.files_id, StorageSettings())
-        bases = [BEGINNING]
+        store, bases = self._snapshots, [BEGINNING]
         for _, _, name in reversed(store.candidates()):
             try:
                 meta = store.load(name)
