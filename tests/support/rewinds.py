@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from quorate.cli.main import cli
 from quorate.lab.simulation.model import host
-from quorate.service.rewind import commit_in
+from quorate.recording.rewind import commit_in
 from quorate.storage.archive import ARCHIVE_NAME
 from quorate.storage.history import History
 from quorate.storage.identity import load_identity

@@ -50,7 +50,7 @@ COMPILED_PARTS = (
 """The packages and modules on the request path."""
 INTERPRETED_PARTS = (
     *("consensus/study", "replication/state_machine", "service/dns"),
-    *("service/rewind", "storage/history"),
+    "storage/history",
     *("protocol/actor_layout", "protocol/actor_records", "protocol/actor_status"),
 )
 """Exceptions within them."""

@@ -1,1 +1,1 @@
-"""Records the inputs of a node's pure server, and replays them (docs/recording.md)."""
+"""Records and replays the inputs of a node's pure server (docs/recording.md); rewinds its log."""

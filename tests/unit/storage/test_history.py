@@ -11,9 +11,9 @@ from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, Sn
 from quorate.errors import UsageError
 from quorate.lab.mutants.mutant import replacing
 from quorate.lab.simulation.model.disk import VirtualDisk, VirtualFile
+from quorate.recording.rewind import BEGINNING, Rewind, Until
 from quorate.replication.batch import encode_entry, encode_note
 from quorate.replication.log_state import date_note
-from quorate.service.rewind import BEGINNING, Rewind, Until
 from quorate.storage.history import History
 from quorate.storage.store import Store
 from quorate.tree.tree import Tree

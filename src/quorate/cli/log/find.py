@@ -13,9 +13,9 @@ from quorate.cli.options import DIRECTORY, FILE, json_option, print_json
 from quorate.cli.snapshot.past import Past, class_options, format_date, read_until, reading
 from quorate.errors import UsageError
 from quorate.printable import printable
+from quorate.recording.rewind import Base, Rewind, Until
 from quorate.service.audit_trail import describe_identities
 from quorate.service.change_search import DELETED, Findings, SearchedTree, Series
-from quorate.service.rewind import Base, Rewind, Until
 from quorate.tree.paths import is_valid_path
 
 _HEADINGS = ("date", "entries", "change", "count", "path", "session", "identities", "--until")

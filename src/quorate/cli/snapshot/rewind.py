@@ -20,7 +20,7 @@ from quorate.cli.snapshot.past import (
 )
 from quorate.consensus.entry import ANY_INDEX
 from quorate.errors import DidNotHappen, UsageError
-from quorate.service.rewind import Base, Rewind, Until
+from quorate.recording.rewind import Base, Rewind, Until
 from quorate.storage.backup import FRESH, STALE, BackupHead
 from quorate.tree.tree import Tree
 
