@@ -6,7 +6,8 @@ fails. Give it one for each way in which a node handles it, with arguments that 
 
 from typing import NamedTuple
 
-from quorate.objects.wire import DESCRIBE, FORGET, REQUEST_HEAD, WITHDRAW
+from quorate.objects.imported import Saved, encode_import
+from quorate.objects.wire import DESCRIBE, FORGET, REQUEST_HEAD, SAVED, WITHDRAW
 from quorate.protocol import cut_turns, cuts, extensions, feeds, groups, merging, moves
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.access import ANY_OLDER, Grant, Policy, Question, encode_policy
@@ -85,6 +86,7 @@ def _at_path(path, scene):
     delta, none = merging.Delta(b"ab" * 8, 0, 1, 1), INT.pack(0)
     steps = (merging.JOIN, merging.ADD, merging.LEAVE, merging.SEAL)
     opened = Policy(1 << 40, True, {}, [Grant(path, "world", "anyone", 31)], {})
+    imported = encode_import(Saved(0, 1, b"\x80", []), 0, 0, 1_000)
 
     parent, _, last = path.rpartition(b"/")
 
@@ -119,8 +121,8 @@ def _at_path(path, scene):
         Op.ADD_WATCH: [name + INT.pack(mode) for mode in AddWatchMode],
         Op.SET_WATCHES: [never + encode_strings([path]) * 3],
         Op.SET_WATCHES2: [LONG.pack(it) + encode_strings([path]) * 5 for it in (0, 1 << 62)],
-        Op.CALL: [call(b"increment \x80"), call(WITHDRAW), call(FORGET)],
-        Op.ASK: [call(b"getvalue \x80"), call(DESCRIBE), call(DESCRIBE, b"")],
+        Op.CALL: [call(b"increment \x80"), call(WITHDRAW), call(FORGET), call(imported)],
+        Op.ASK: [call(b"getvalue \x80"), call(DESCRIBE), call(DESCRIBE, b""), call(SAVED, b"")],
         Op.EXCHANGE: [name + INT.pack(step) + merging.encode_delta(delta) for step in steps],
         Op.CHANGES: [name + never + b"\1"],
         Op.MAY_HOLD: [name + text(b"x"), text(parent or b"/") + text(last)],

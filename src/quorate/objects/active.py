@@ -77,6 +77,14 @@ def load_instance(record: bytes, path: bytes, classes: dict[bytes, ActiveClass])
     return kind.load(record, path, classes)
 
 
+def import_instance(active: ActiveClass, path: bytes, asked: bytes, call: bytes, zxid: int) -> Any:
+    """Call ``imported.imported``."""
+    with late_import():  # loads msgspec
+        from quorate.objects.imported import imported  # noqa: PLC0415
+
+    return imported(active, path, asked, call, zxid)
+
+
 @cache
 def stored_type() -> Any:
     """Return ``StoredInstance``."""

@@ -35,7 +35,7 @@ _WITHHELD: Final = MappingProxyType(
         ("Semaphore", b"try_acquire"): _NONE,
     }
 )
-_COUNTERS: Final = MappingProxyType(
+COUNTERS: Final = MappingProxyType(
     {
         "KeyValue": ("revision",),
         "PriorityLock": ("last_ticket", "fence"),
@@ -64,19 +64,25 @@ def withheld_answer(instance: Any, call: bytes) -> bytes:
 def above_floor(instance: Any, floor: int, zxid: int, call: bytes) -> Any:
     """A copy of an object with raised counters; the object itself if it needs none."""
     name = _shipped_class(instance)
-    if name not in _COUNTERS:
+    if name not in COUNTERS:
         return instance
     try:
-        if getattr(instance.live_object(), _COUNTERS[name][0]) >= floor:
+        if getattr(instance.live_object(), COUNTERS[name][0]) >= floor:
             return instance
-        change: Callable[[Any], None] = partial(_raise_counters, name, zxid)
-        return instance.amended(call, change)
+        return above_zxid(instance, zxid, call)
     except Unusable:  # then its commands fail too
         return instance
 
 
+def above_zxid(instance: Any, zxid: int, call: bytes) -> Any:
+    """The same, whatever the counters are; raises ``Unusable``."""
+    name = _shipped_class(instance)
+    change: Callable[[Any], None] = partial(_raise_counters, name, zxid)
+    return instance.amended(call, change) if name in COUNTERS else instance
+
+
 def _raise_counters(name: str, zxid: int, it: Any) -> None:
-    for counter in _COUNTERS[name]:
+    for counter in COUNTERS[name]:
         setattr(it, counter, max(getattr(it, counter), zxid))
     if name == "Queue":
         # A receipt is an id and an attempt. Any attempt that was left may have been made.

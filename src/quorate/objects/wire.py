@@ -41,6 +41,12 @@ FORGET: Final = b".forget"
 """Like ``WITHDRAW``, but remove a finished call too."""
 DESCRIBE: Final = b".describe"
 """A pseudo-query: is the named class active? Without a name: which class has the object?"""
+IMPORT: Final = b".import "
+"""A pseudo-method of feature level 3: take the state (``imported.py``) after ``IMPORT_HEAD``."""
+IMPORT_HEAD: Final = Struct(">qq?")
+"""The mzxid of the object to replace, or 0 to create one; its time; whether zlib has packed it."""
+SAVED: Final = b".saved"
+"""A pseudo-query of level 3, without a class: the object's saved state; empty if there is none."""
 
 RECORD_MARK: Final = b"\xff\xff\xff\xff\0\0\0\0"
 """The prefix that distinguishes an object serialized at feature level 2 from one of level 1."""

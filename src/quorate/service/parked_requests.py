@@ -13,7 +13,7 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.objects.active import ActiveClass
-from quorate.objects.wire import FORGET, WITHDRAW
+from quorate.objects.wire import FORGET, IMPORT, WITHDRAW
 from quorate.objects.work import command_key, set_key
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import Reader
@@ -108,6 +108,10 @@ def _command(
         if not may_call(state, session, path, name):
             raise RemoteProtocolError("refused")
         allowed[path] = active
+    if asked.startswith(IMPORT):  # for a runner, it is a setData
+        need = Need(set_key(path, active, asked), path, active, asked, is_set=True)
+        need.has_more = False
+        return need
     key = command_key(session.session_id, token, path, asked)
     return Need(key, path, active, asked, is_set=False)
 

@@ -179,8 +179,9 @@ class Flight:
         if not need.is_set:
             self.items.append((w.COMMAND, need.path, need.key, need.data))
             return
-        instance = self._state.objects[need.path].instance
-        offset_ms: int = instance.clock_offset_ms if instance.is_audited else 0
+        znode, offset_ms = self._state.objects.get(need.path), 0  # an import may create it
+        if znode is not None and znode.instance.is_audited:
+            offset_ms = znode.instance.clock_offset_ms
         number = self._class(row_of(need.active))
         self.items.append((w.SET, need.path, need.key, number, need.data, offset_ms, need.has_more))
 

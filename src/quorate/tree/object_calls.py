@@ -18,12 +18,14 @@ from quorate.objects.wire import (
     CALL_HEAD,
     DESCRIBE,
     FORGET,
+    IMPORT,
     INACTIVE,
     LATER,
     PARKED,
     REQUEST_HEAD,
     RESTING,
     RESULT,
+    SAVED,
     STATE_BYTES_MAX,
     UNSURE,
     WITHDRAW,
@@ -34,8 +36,8 @@ from quorate.objects.wire import (
 from quorate.objects.work import command_key
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_ORDER
-from quorate.tree import unaudited
+from quorate.replication.log_state import LEVEL_WITH_IMPORTS, LEVEL_WITH_ORDER
+from quorate.tree import object_imports, unaudited
 from quorate.tree.acl import CREATE, OPEN_ACL, READ, WRITE, Acl, read_acl, resolve_acl
 from quorate.tree.footprint import OBJECT_FACTOR, counted_bytes
 from quorate.tree.objects import (
@@ -107,7 +109,10 @@ def apply_call(
     if asked in (WITHDRAW, FORGET):
         answer = withdraw(state, txn, path, token, asked == FORGET)
     else:
-        answer = _call(state, txn, path, token, name, acl, asked)
+        if asked[:8] == IMPORT and state.level >= LEVEL_WITH_IMPORTS:
+            answer = _import(state, txn, path, name, acl, asked)
+        else:
+            answer = _call(state, txn, path, token, name, acl, asked)
         if answer[:1] not in (RESULT, PARKED):
             txn.zxid = state.zxid
     return encode_reply(xid, txn.zxid, 0, answer) if with_reply else b""
@@ -160,6 +165,29 @@ def _call(
     answer = run(state, path, znode, call, txn.session.session_id, token, 0)
     answer = _finish(state, txn, path, znode, token, asked, answer, parent)
     return _unless_doubted(state, path, answer) if state.host.doubts else answer
+
+
+def _import(
+    state: State, txn: Transaction, path: bytes, name: bytes, acl: bytes, asked: bytes
+) -> bytes:
+    """Unlike a command, this is never put off."""
+    znode, active = state.znodes.get(path), state.classes.get(name)
+    if active is None or not active.lineage or path in state.frozen:
+        return failed("the class is not active, or the object is being repaired; try again")
+    if znode is None:
+        try:
+            parent = _parent_of_new(state, txn, path)
+        finally:
+            txn.is_put_off = False
+        new = object_imports.decoded(state, txn, path, active, asked)
+        object_imports.create(state, txn, path, new, _acl(state, txn, acl), parent)
+    elif isinstance(znode, ObjectZnode) and znode.instance.name == name:
+        require(znode.acl, WRITE, txn.session)
+        new = object_imports.decoded(state, txn, path, active, asked)
+        object_imports.replace(state, txn, path, new)
+    else:
+        raise Refused(ErrorCode.NODE_EXISTS)
+    return RESULT
 
 
 def _unless_doubted(state: State, path: bytes, answer: bytes) -> bytes:
@@ -273,12 +301,8 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         state.gate.require(session, path, READ)
     host = state.host
     znode: Stored | None = state.znodes.get(path) if then is None else then.znode
-    if not name and asked == DESCRIBE:
-        if not isinstance(znode, ObjectZnode):
-            return failed("not an object")
-        require(znode.acl, READ, session)
-        own_name: bytes = znode.instance.name
-        return RESULT + own_name
+    if not name and (asked == DESCRIBE or (asked == SAVED and state.level >= LEVEL_WITH_IMPORTS)):
+        return _describe(state, session, znode, asked)
     if name not in state.classes:
         if name in host.classes:
             return INACTIVE + host.waiting_for.get(name, "").encode()
@@ -312,6 +336,17 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         state.deferred = Query(path, active, instance, call, state.zxid, then is None)
         return b""
     return _run_query(state, path, active, znode, call, time_ms)
+
+
+def _describe(state: State, session: Session, znode: Stored | None, asked: bytes) -> bytes:
+    if not isinstance(znode, ObjectZnode):
+        return RESULT if asked == SAVED else failed("not an object")
+    require(znode.acl, READ, session)
+    found: bytes = znode.instance.name
+    if asked == SAVED:
+        found = znode.instance.base() if znode.instance.is_audited else b""
+        state.work.left -= len(found)
+    return RESULT + found
 
 
 def _run_query(

@@ -465,7 +465,7 @@ class State:
         active: ActiveClass = znode.instance.active
         offset_ms: int = znode.instance.clock_offset_ms if znode.instance.is_audited else 0
         if self.has_runner(active):
-            new = self._decoded_by_runner(path, active, data)
+            new = self.decoded_by_runner(path, active, data)
         else:
             call = pack_call(b"set ", self.time_ms + offset_ms, date_ms, self.zxid)
             try:
@@ -477,6 +477,10 @@ class State:
                 raise Refused(ErrorCode.BAD_ARGUMENTS) from None
         if offset_ms:  # the data has its deadlines in the object's time
             new.clock_offset_ms = offset_ms
+        return self.set_instance(path, znode, new)
+
+    def set_instance(self, path: bytes, znode: ObjectZnode, new: Any) -> bytes:
+        """Replace an object's state unless a quota refuses it; return the znode's data."""
         base: bytes = new.history.base
         self.host.replay_bytes += len(base)
         self.count_data(path, znode, base, is_checked=True)
@@ -485,7 +489,8 @@ class State:
         self.give_data(znode, base)
         return base
 
-    def _decoded_by_runner(self, path: bytes, active: ActiveClass, data: bytes) -> Any:
+    def decoded_by_runner(self, path: bytes, active: ActiveClass, data: bytes) -> Any:
+        """The instance that a runner has made of this data; raises as ``account`` does."""
         base = self.effects.sets.get(set_key(path, active, data))
         if base is None:
             raise Blocked(RUNNER)

@@ -16,6 +16,7 @@ from quorate.objects import work as w
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.objects.host import Host
+from quorate.objects.imported import imported
 from quorate.objects.instance import Instance
 from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.runner.first import FirstObject
@@ -25,6 +26,7 @@ from quorate.objects.shipped_leases import above_floor, withheld_answer
 from quorate.objects.wire import (
     CONVERTING,
     EXACT_BYTES,
+    IMPORT,
     OUT_OF_STEPS,
     PARKED,
     RESULT,
@@ -273,6 +275,8 @@ class Runner:
                 raise Unusable(f"decoding the data {verdict}")
             if self._sets_bytes > w.SETS_BYTES_MAX:
                 raise Unusable("the objects that one transaction sets may have 16 MiB in all")
+            if data.startswith(IMPORT):
+                return imported(active, path, data, call, self._work.moment.zxid).base()
             return _in_behaviour(active, lambda kind: kind.of_data(active, path, data, call)).base()
         except Exception as error:
             self._host.report("call_failed", active, path, call, error=str(error)[:500])

@@ -331,6 +331,14 @@ class Layout:
         """
         return self._convert(base, shape, version, Lineage.read(lineage), is_newest=True)
 
+    def convert_untrusted(self, base: bytes, shape: int, version: int, lineage: bytes) -> Any:
+        """Like ``convert``, for a state that a client has sent."""
+        if shape == self.shape or self._has_saved(shape, Lineage.read(lineage)):
+            return self.from_plain(encode({EXACT: base}))
+        reader = Reader(self.catalog, as_views=True, is_untrusted=True)
+        reader.base(f.parsed(base, self.name), None, self.name)
+        return self.convert(base, shape, version, lineage)
+
     def _convert(
         self, base: bytes, shape: int, version: int, known: Lineage, *, is_newest: bool
     ) -> Any:

@@ -1,0 +1,85 @@
+"""Builds an object from the state that a backup had; ``wire.IMPORT`` carries it.
+
+Invariant: any client may have written that state, so it is decoded as warily as the data of a
+setData, and only a runner does work that the size of the request does not bound.
+"""
+
+from __future__ import annotations
+
+import zlib
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from msgspec import msgpack
+
+from quorate.objects.declare import FIRST_BEHAVIOUR
+from quorate.objects.instance import CONVERSION_STEPS, Instance
+from quorate.objects.level1.instance import Level1Instance
+from quorate.objects.running import Unusable
+from quorate.objects.shipped_leases import above_zxid
+from quorate.objects.wire import (
+    BASE_BYTES_MAX,
+    IMPORT,
+    IMPORT_HEAD,
+    RESULT,
+    pack_call,
+    unpack_call,
+)
+
+if TYPE_CHECKING:
+    from quorate.objects.active import ActiveClass
+
+
+class Saved(NamedTuple):
+    """The state of an object, and the shape and declared version of the code that saved it.
+
+    At feature level 1 the shape is 0, ``base`` is plain msgpack, and ``calls`` came after it.
+    """
+
+    shape: int
+    version: int
+    base: bytes
+    calls: list[bytes]
+
+
+def encode_import(saved: Saved, time_ms: int, mzxid: int, size_max: int) -> bytes:
+    """What the request asks. It is compressed if it would be longer than ``size_max``."""
+    body = msgpack.encode(saved)
+    is_long = len(IMPORT) + IMPORT_HEAD.size + len(body) > size_max
+    head = IMPORT_HEAD.pack(mzxid, time_ms, is_long)
+    return IMPORT + head + (zlib.compress(body) if is_long else body)
+
+
+def imported(active: ActiveClass, path: bytes, asked: bytes, call: bytes, zxid: int) -> Instance:
+    """The object in the form of the active code. Raises any exception if the state does not fit."""
+    _, time_ms, is_compressed = IMPORT_HEAD.unpack_from(asked, len(IMPORT))
+    body = asked[len(IMPORT) + IMPORT_HEAD.size :]
+    if is_compressed:
+        if not active.is_in_runner:
+            raise Unusable("the state is larger than a request; raise request_max")
+        body = zlib.decompressobj().decompress(body, BASE_BYTES_MAX)
+    saved = msgpack.decode(body, type=Saved)
+    call = pack_call(b"", time_ms, *unpack_call(call)[2:])
+    if saved.shape:
+        layout = active.layout()
+        shape = layout.shape if saved.shape == active.shape else saved.shape
+        make = partial(layout.convert_untrusted, saved.base, shape, saved.version, active.lineage)
+        instance = Instance.create(active, path, call, make)
+    else:
+        instance = _of_level_1(active, path, saved, call)
+    raised: Instance = above_zxid(instance, zxid, call)
+    return raised
+
+
+def _of_level_1(active: ActiveClass, path: bytes, saved: Saved, call: bytes) -> Instance:
+    if saved.version != active.code().version:
+        raise Unusable(f"version {saved.version} of the class has saved it at feature level 1")
+    is_first = active.is_in_runner and active.behaviour == FIRST_BEHAVIOUR
+    it: Any = (Level1Instance if is_first else Instance).of_data(active, path, saved.base, call)
+    steps = 0
+    for each in saved.calls:
+        if steps > CONVERSION_STEPS or it.command(each)[:1] != RESULT:
+            raise Unusable("the commands since its last save cannot be repeated")
+        steps += 0 if active.is_in_runner else it.steps
+    new: Instance = it.converted(active)
+    return new

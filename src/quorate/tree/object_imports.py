@@ -1,0 +1,77 @@
+"""Gives an object the state that a backup had (``objects/wire.py``, ``IMPORT``).
+
+It needs the rights of a first command, or of a setData, and counts as that.
+
+Invariants:
+    * no client sees a new object in any other state
+    * an object is replaced only if it is unchanged since the client has read it
+    * the object's clock goes on from where it stood, so no lease ends early
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.errors import ClassMissing
+from quorate.objects.active import ActiveClass, import_instance
+from quorate.objects.wire import IMPORT, IMPORT_HEAD, pack_call
+from quorate.protocol.zookeeper import ErrorCode
+from quorate.tree import objects, unaudited
+from quorate.tree.acl import Acl
+from quorate.tree.parked_calls import wake
+from quorate.tree.refused import Blocked, Refused
+from quorate.tree.state import State, Transaction
+from quorate.tree.znode import ObjectZnode, Znode
+
+_TIME_MS_END: Final = 1 << 46
+
+
+def decoded(state: State, txn: Transaction, path: bytes, active: ActiveClass, asked: bytes) -> Any:
+    """The instance that a request stands for; raises ``Refused`` or ``Blocked``."""
+    if len(asked) < len(IMPORT) + IMPORT_HEAD.size:
+        raise Refused(ErrorCode.MARSHALLING_ERROR)
+    mzxid, time_ms, _ = IMPORT_HEAD.unpack_from(asked, len(IMPORT))
+    if not 0 <= time_ms < _TIME_MS_END:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if mzxid != (state.objects[path].mzxid if path in state.objects else 0):
+        raise Refused(ErrorCode.BAD_VERSION if mzxid else ErrorCode.NODE_EXISTS)
+    call = pack_call(IMPORT, state.time_ms, txn.time_ms, txn.zxid)
+    try:
+        if state.has_runner(active):
+            instance = state.decoded_by_runner(path, active, asked)
+        else:
+            instance = import_instance(active, path, asked, call, txn.zxid)
+    except Blocked:
+        state.zxid = txn.zxid - 1
+        raise
+    except (Refused, MemoryError, ClassMissing):
+        raise
+    except Exception as error:
+        state.host.report("call_failed", active, path, call, error=str(error)[:500])
+        raise Refused(ErrorCode.BAD_ARGUMENTS) from None
+    instance.clock_offset_ms = time_ms - state.time_ms
+    state.host.replay_bytes += len(asked)
+    return instance
+
+
+def create(state: State, txn: Transaction, path: bytes, new: Any, acl: Acl, parent: Znode) -> None:
+    """Add the object, if it fits into the quotas."""
+    znode = ObjectZnode(new, acl, txn.zxid, txn.time_ms)
+    state.admit(path, znode)
+    objects.add_child(state, txn, path, znode, parent)
+    _finish(state, txn, path, znode)
+
+
+def replace(state: State, txn: Transaction, path: bytes, new: Any) -> None:
+    """Replace the object's state, if that fits into the quotas, and try its parked calls."""
+    znode = state.objects[path]
+    state.set_instance(path, znode, new)
+    unaudited.settle(state, path, znode)
+    _finish(state, txn, path, znode)
+    wake(state, txn.watches, path, txn.zxid, txn.time_ms)
+
+
+def _finish(state: State, txn: Transaction, path: bytes, znode: ObjectZnode) -> None:
+    objects.publish(state)
+    objects.note_call(state, path, txn.zxid, not znode.instance.is_stored)
+    objects.changed(state, txn.watches, path, znode, znode.data or b"", txn.zxid, txn.time_ms)
