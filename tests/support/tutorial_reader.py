@@ -9,7 +9,7 @@
 
 A number of four digits stands for a process id if it begins with 4, or for a count if with 1. Equal
 ones on the page must be equal in the run, and different ones different. In a command, ``PID2`` is
-the real id of node 2, which the pages show as 4102.
+the real id of node 2, which the pages show as 4102, and a count after ``--until`` is the real one.
 """
 
 from __future__ import annotations
@@ -97,6 +97,7 @@ class Reader:
         status = self._folder / "status"
         status.write_text("")
         typed = re.sub(r"PID(\d)", lambda node: self._numbers[f"410{node[1]}"], command)
+        typed = re.sub(r"(?<=--until )1\d{3}", lambda index: self._numbers[index[0]], typed)
         self._shell.stdin.write(f"{{ {typed} }} </dev/null; echo $? >|status\n".encode())
         self._shell.stdin.flush()
         code = wait_until(status.read_text, PATIENCE, f"{command} ends")

@@ -65,7 +65,7 @@ _BY_PURPOSE = {
         ),
         "import": (
             "quorate.cli.importing.group",
-            "Copy a running ZooKeeper's tree, and follow it until clients move.",
+            "Copy a running ZooKeeper's tree, or a subtree of a backup.",
         ),
         "convert": (
             "quorate.cli.convert.group",

@@ -522,6 +522,8 @@ def test_data_moves_to_new_clusters(quorate: Installation) -> None:
         write(first, "/copy", b"")
         quorate("import", "--once", "--from", third.server, "--to", f"{first.server}/copy")
         assert read(first, "/copy/moved") == b"here"
+        quorate("import", "--from-backup", "backup", "--path", "/", "--to", f"{first.server}/old")
+        assert read(first, "/old/moved") == b"here"
 
 
 @runs(

@@ -269,7 +269,7 @@ def test_an_object_fails_the_import_in_every_mode(target: Ensemble, tmp_path: Pa
             done = import_once(*hosts)
             assert (done.returncode, done.stdout[:20]) == (1, "incomplete: 2 znodes")
             assert "not copied: /app/mail is an object of class Queue\n" in done.stderr
-            assert "Restore a backup" in done.stderr
+            assert "--from-backup" in done.stderr
             arguments = ["import", "--from", hosts[0], "--to", hosts[1], "--merge", "--json"]
             log = tmp_path / "log"
             with log.open("wb") as errors:

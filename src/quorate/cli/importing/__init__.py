@@ -1,1 +1,1 @@
-"""``quorate import``: copy a live ZooKeeper's tree, and keep up with it until clients move over."""
+"""``quorate import``: copy a live ZooKeeper's tree and follow it, or copy a subtree of a backup."""

@@ -40,7 +40,7 @@ from quorate.client import (
 )
 from quorate.client.address import join
 from quorate.client.errors import shown_path
-from quorate.errors import Refused, UsageError
+from quorate.errors import QuorateError, Refused, UsageError
 from quorate.protocol.merging_rows import HEAD
 
 CONCURRENCY_MAX: Final = 128
@@ -115,7 +115,7 @@ class Copier:
         level, unreached = ["/"], set(self.omitted)
         while level:
             unreached.difference_update(level)
-            found = await _concurrently(level, self._copy)
+            found = await concurrently(level, self._copy)
             seen.update(path for path, names in zip(level, found, strict=True) if names is not None)
             level = [
                 join(path, name)
@@ -128,7 +128,7 @@ class Copier:
         for path in sorted(self.copied - seen, key=len, reverse=True):
             await self._delete(path)
         parents, self._parents = self._parents & seen, set()
-        await _concurrently(sorted(parents), self._copy_counter)
+        await concurrently(sorted(parents), self._copy_counter)
         return self.tally
 
     async def refresh(self, path: str) -> None:
@@ -148,7 +148,7 @@ class Copier:
             await self.target.set_acl(path, self.postponed[path])
             del self.postponed[path]
 
-        await _concurrently(list(self.postponed), restrict)
+        await concurrently(list(self.postponed), restrict)
 
     # ---- one znode -----------------------------------------------------------------------------
 
@@ -336,7 +336,14 @@ def _restricts_only_writes(entries: tuple[AclEntry, ...]) -> bool:
     )
 
 
-async def _concurrently(paths: Iterable[str], call: Callable[[str], Awaitable[_T]]) -> list[_T]:
+def first_error(error: BaseException) -> BaseException:
+    """Unwrap the first ``QuorateError`` of the group that ``concurrently`` raises, if any."""
+    while isinstance(error, BaseExceptionGroup) and (ours := error.subgroup(QuorateError)):
+        error = ours.exceptions[0]
+    return error
+
+
+async def concurrently(paths: Iterable[str], call: Callable[[str], Awaitable[_T]]) -> list[_T]:
     """Process paths with bounded concurrency; return the results in order."""
     bound = asyncio.Semaphore(CONCURRENCY_MAX)
 

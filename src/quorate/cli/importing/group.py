@@ -1,5 +1,6 @@
-"""``quorate import``: the command line around ``copier.py``.
+"""``quorate import``: the command line around ``copier.py`` and ``from_backup.py``.
 
+With ``--from``:
 check that the target is empty -> watch -> copy all -> follow -> (Ctrl-C) compare until equal
 """
 
@@ -13,14 +14,16 @@ import time
 from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
+from pathlib import Path
 
 import click
 
 from quorate.cli.client_options import check_servers, read_login
-from quorate.cli.importing.copier import SYSTEM, Copier, Tally
+from quorate.cli.importing import from_backup
+from quorate.cli.importing.copier import SYSTEM, Copier, Tally, first_error
 from quorate.cli.importing.kinds import class_of
 from quorate.cli.importing.omissions import Omission, advice
-from quorate.cli.options import json_option
+from quorate.cli.options import FILE, json_option
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import EventKind, NoAuth, Unsupported, Watch, connect
 from quorate.client.errors import shown_path
@@ -36,37 +39,49 @@ _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _OTHER_HASHES = {24: "MD5", 40: "SHA-224", 44: "SHA-256", 64: "SHA-384", 88: "SHA-512"}
 """By their length in base 64. SHA-3 has the same lengths."""
 
-_HELP = """Copy a running ZooKeeper's tree, and follow it until its clients have moved.
+_HELP = """Copy a running ZooKeeper's tree, or a subtree of a backup.
 
 \b
 quorate import --from zk1:2181,zk2:2181 --to 10.0.0.1:2181,10.0.0.2:2181
+quorate import --from-backup before.backup --path /config --dry-run
 
-Copies data, access control lists and sequence counters, then follows every change. Ephemeral znodes
-are skipped: their owners recreate them. To cut over: stop the writers on the old service, press
-Ctrl-C here, wait for the final comparison, and start the writers on the new one. The old service
-is only read, so a trial run is safe.
+With --from, it copies data, access control lists and sequence counters, then follows every change.
+Ephemeral znodes are skipped: their owners recreate them. To cut over: stop the writers on the old
+service, press Ctrl-C here, wait for the final comparison, and start the writers on the new one. The
+old service is only read, so a trial run is safe.
 
 The source may be quorate too. Merging values are copied. Replicated objects are not: the import
 names each, copies the rest, and fails.
+
+With --from-backup, it creates the znodes and objects of one subtree that the serving cluster lacks,
+and names those that differ. It deletes nothing, and skips jobs, messages and reminders unless
+--path names them. If it is interrupted, repeat it (docs/undo.md).
 
 A path after the addresses (zk1:2181/app) is the root of the source or target subtree. Options that
 begin with --from are for the source, --auth and --tls-... for the target.
 
 Exit codes: 0 both were equal at the end, except for counters that it warns of, 1 something failed
-or was not copied, 2 usage error.
+or was not copied, 2 usage error or damaged backup. A dry run exits as it expects the import to.
 """
+
+
+def _read_source_login(context: click.Context, option: click.Parameter, text: str | None) -> object:
+    return read_login(context, option, text, "source") if context.params["source"] else text
 
 
 @click.command("import", help=_HELP, context_settings={"max_content_width": 100})
 @click.option(
     "--from",
     "source",
-    required=True,
-    callback=check_servers,
+    callback=lambda context, option, text: text and check_servers(context, option, text),
     is_eager=True,
     metavar="HOST:PORT,...[/PATH]",
     help="Where to copy from.",
 )
+@click.option("--from-backup", "backup", type=FILE, metavar="FILE", help="A backup to copy from.")
+@click.option("--path", metavar="PATH", help="With --from-backup: the subtree to copy.")
+@click.option("--dry-run", is_flag=True, help="With --from-backup: only show the difference.")
+@click.option("--overwrite", is_flag=True, help="With --from-backup: replace what differs.")
 @click.option(
     "--to",
     "target",
@@ -80,7 +95,7 @@ or was not copied, 2 usage error.
 )
 @click.option(
     "--from-auth",
-    callback=partial(read_login, servers="source"),
+    callback=_read_source_login,
     metavar="USER:PASSWORD",
     help="Credentials for the source.",
 )
@@ -98,7 +113,11 @@ or was not copied, 2 usage error.
 @partial(tls_options, option=_FROM_TLS)
 @tls_options
 def command(
-    source: str,
+    source: str | None,
+    backup: Path | None,
+    path: str | None,
+    dry_run: bool,
+    overwrite: bool,
     target: str,
     from_auth: tuple[str, str] | None,
     auth: tuple[str, str] | None,
@@ -108,13 +127,29 @@ def command(
     from_tls: TlsFiles,
     tls: TlsFiles,
 ) -> None:
-    """Connect to both and copy."""
+    """Connect and copy."""
+    if backup is not None:
+        if source or from_auth or once or merge:
+            raise UsageError("--from, --from-auth, --once and --merge do not go with --from-backup")
+        if path is None:
+            raise UsageError("name the subtree to copy with --path; / is the whole tree")
+        client = connect(target, auth=auth, tls=tls.context())
+        from_backup.run(backup, path, client, overwrites=overwrite, is_dry=dry_run, as_json=as_json)
+        return
+    if not source:
+        raise UsageError("say where to copy from, with --from or --from-backup")
+    if path is not None or dry_run or overwrite:
+        raise UsageError("--path, --dry-run and --overwrite need --from-backup")
     clients = (
         connect(source, auth=from_auth, tls=from_tls.context()),
         connect(target, auth=auth, tls=tls.context()),
     )
     are_parts = all(read_hosts(hosts).root for hosts in (source, target))
     copier = Copier(*clients, excluded="" if are_parts else SYSTEM, postpones_acls=auth is None)
+    _run(copier, once=once, merge=merge, as_json=as_json)
+
+
+def _run(copier: Copier, *, once: bool, merge: bool, as_json: bool) -> None:
     try:
         tally = asyncio.run(_import(copier, once=once, merge=merge))
     except (QuorateError, BaseExceptionGroup) as error:  # a TaskGroup raises a group
@@ -157,8 +192,7 @@ def _still_open(copier: Copier) -> str:
 
 def _user_error(error: BaseException) -> BaseException:
     """Unwrap the first ``QuorateError`` of a group, if any; add advice to ``NoAuth``."""
-    while isinstance(error, BaseExceptionGroup) and (ours := error.subgroup(QuorateError)):
-        error = ours.exceptions[0]
+    error = first_error(error)
     if isinstance(error, NoAuth):
         remedy = "authenticate at the source with --from-auth, at the target with --auth super:..."
         return NoAuth(f"{error}; {remedy}", error.path)

@@ -14,9 +14,8 @@ OBJECT_AT_TARGET: Final = "object_at_target"
 MERGING_VALUE: Final = "merging_value"
 
 _ADVICE: Final = {
-    OBJECT: "No request creates an object with a given state. Restore a backup of the source "
-    "instead, or create each object at the target with one of its commands and set it to the data "
-    "that get shows at the source (docs/moving-from-zookeeper.md#objects-and-merging-values).",
+    OBJECT: "To copy objects, save a backup of the source and import it with --from-backup "
+    "(docs/moving-from-zookeeper.md#objects-and-merging-values).",
     OBJECT_AT_TARGET: "Delete the target's objects that are in the way and import again with "
     "--merge, or copy to another path.",
     MERGING_VALUE: "Merging values work once the target is quorate at feature level 2; see "

@@ -64,8 +64,9 @@ from quorate.tree.once import Handler
 from quorate.tree.paths import SYSTEM, parent_of
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.rights import Rights
-from quorate.tree.sessions import Session
+from quorate.tree.sessions import Owner, Session
 from quorate.tree.state import State, Transaction
+from quorate.tree.watch_events import EventSink
 
 _EPHEMERAL_MODES: Final = (1, 3)
 _HANDED_OVER: Final = MULTI_HEADER.pack(OpCode.HAND_OVER, False, 0) + MULTI_END
@@ -259,6 +260,16 @@ def _finish(state: State, group: Group, txn: Transaction, reader: Reader) -> tup
     results = _apply_committed(state, group, txn, prepared)
     state.views.end_finish(None if group.shards is shards else group.shards)
     return True, results
+
+
+def finish_in_backup(state: State, watches: EventSink, txn_id: TransactionId) -> None:
+    """Apply a transaction that its home has committed, to a tree that no node serves."""
+    assert state.group is not None
+    prepared = state.group.ledger.prepared[txn_id]
+    state.group.ledger.release(txn_id)
+    state.zxid += 1
+    session = Session(prepared.session_id, bytes(16), 0, Owner(0, 0, 0), ())
+    _apply_committed(state, state.group, Transaction(session, state.zxid, 0, watches), prepared)
 
 
 def _seal_awaits_transactions(group: Group) -> bool:

@@ -1,0 +1,262 @@
+"""What an import from a backup copies, skips and may overwrite (docs/undo.md). Pure.
+
+Invariants:
+    * nothing that would run work again is copied, unless ``--path`` names it
+    * no hold is copied or overwritten
+    * an actor keeps the answers that it has now, or a repeated call would run twice
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from msgspec import msgpack
+
+from quorate.cli.importing.loans import Entries, is_same_acl
+from quorate.client import Stat
+from quorate.objects.imported import Saved
+from quorate.objects.shipped_leases import COUNTERS
+from quorate.objects.values import plain
+from quorate.protocol import actor_layout, actor_records, cache_layout, job_record, recipe_layout
+from quorate.protocol.actor_records import Record
+from quorate.protocol.extensions import COUNTER_MAX
+from quorate.protocol.zookeeper import CONTAINER_OWNER
+from quorate.tree.znode import RECIPE_OWNER
+
+EPHEMERAL: Final = "ephemeral"
+"""Also what lasts only as long as a session, a hold or a process; it is only counted."""
+
+_QUOTAS: Final = "/zookeeper/quota"
+_CLASS: Final = re.compile(rf"{actor_layout.ROOT}/[^/]+\Z")
+_FOLDER: Final = re.compile(rf"{actor_layout.ROOT}/[^/]+/[0-9]+/([a-z]+)\Z")
+_WORK: Final = {
+    "inbox": "a message to an actor",
+    "failed": "a failed message to an actor",
+    "alarms": "the alarm of an actor's reminder",
+}
+# A backup does not say what a class inherits from, so its fields have to.
+_SHIPPED: Final = {
+    "KeyValue": {"items", "revision", "size_bytes"},
+    "PriorityLock": {"tickets", "last_ticket", "fence"},
+    "Queue": {"jobs", "last_id", "data_bytes"},
+    "Semaphore": {"ends_ms", "last_permit"},
+}
+_WITH_HOLDERS: Final = (
+    *("PriorityLock", "Queue", "Semaphore"),
+    *("Lock", "RLock", "Condition", "BoundedSemaphore"),
+)
+
+
+class Object(NamedTuple):
+    """A replicated object: its class, its state, and what its ``monotonic_ms()`` was."""
+
+    class_name: str
+    saved: Saved
+    time_ms: int
+
+
+class Item(NamedTuple):
+    """One znode of a backup.
+
+    Attributes:
+        owner: a session, or the mark of a container or a TTL, as in ``tree/znode.py``.
+        counter: the number of its next sequential child.
+        is_parent_only: it is created if it is missing, and otherwise left as it is.
+        has_children: some of them are copied.
+    """
+
+    path: str
+    data: bytes | None
+    acl: Entries
+    owner: int = 0
+    counter: int = 0
+    object: Object | None = None
+    is_parent_only: bool = False
+    has_children: bool = False
+
+
+class Present(NamedTuple):
+    """The znode that the cluster has at an item's path; ``base`` is an object's saved state."""
+
+    data: bytes
+    stat: Stat
+    acl: Entries
+    class_name: str = ""
+    base: bytes = b""
+
+
+class Plan(NamedTuple):
+    """What to write, with the paths of the target; each level needs those before it."""
+
+    levels: list[list[Item]]
+    skipped: dict[str, str]
+
+
+def parent_of(path: str) -> str:
+    """The path above this one; empty for the root."""
+    return "" if path == "/" else path[: path.rfind("/")] or "/"
+
+
+def ancestors_of(path: str) -> list[str]:
+    """The paths above this one, nearest first."""
+    found = []
+    while path := parent_of(path):
+        found.append(path)
+    return found
+
+
+def _is_within(path: str, top: str) -> bool:
+    return top == "/" or f"{path}/".startswith(f"{top}/")
+
+
+# ---- what to copy --------------------------------------------------------------------------------
+
+
+def plan(items: Mapping[str, Item], top: str, root: str = "") -> Plan:
+    """Choose from the items at, below and above ``top``; the target has them below ``root``."""
+    known = {(root + path).rstrip("/") or "/": item for path, item in items.items()}
+    chosen: dict[str, Item] = {}
+    skipped: dict[str, str] = {}
+    for path, item in sorted(known.items(), reverse=True):  # children first
+        is_quota = _is_within(item.path, _QUOTAS) and not root
+        if not _is_within(item.path, top) or (_is_within(item.path, "/zookeeper") and not is_quota):
+            continue
+        has_children = path in chosen
+        if not has_children and (reason := why_skipped(item, top)):
+            skipped[path] = reason
+            continue
+        if item.path != top and (record := _record_in(path, item.data)) and record.reminders:
+            skipped[path] = "the reminders of an actor; its state is copied"
+            record.reminders = {}
+            item = item._replace(data=actor_records.encode(record))
+        chosen[path] = item._replace(path=path, has_children=has_children)
+        _add_parents(chosen, known, path)
+    levels: dict[tuple[bool, int], list[Item]] = {}
+    for path, item in sorted(chosen.items()):
+        # Quotas come last, since a subtree may have exceeded its own.
+        level = levels.setdefault((_is_within(path, _QUOTAS), path.rstrip("/").count("/")), [])
+        level.append(item._replace(counter=min(item.counter, COUNTER_MAX)))
+    return Plan([levels[key] for key in sorted(levels)], dict(sorted(skipped.items())))
+
+
+def _add_parents(chosen: dict[str, Item], known: Mapping[str, Item], path: str) -> None:
+    """One that the backup lacks gets the ACL of its child, and so is no more open than that."""
+    while (above := parent_of(path)) and above not in chosen:
+        parent = known.get(above) or Item(above, b"", chosen[path].acl)
+        is_numbered = len(path) > 10 and path[-10:].isdigit()
+        chosen[above] = parent._replace(
+            path=above, counter=parent.counter * is_numbered, is_parent_only=True, has_children=True
+        )
+        path = above
+
+
+def why_skipped(item: Item, top: str) -> str:
+    """What a znode is, if it is not copied; it has no child that is."""
+    parent, _, name = item.path.rpartition("/")
+    folder = _folder_of(parent)
+    if _is_passing(item, parent, name) or folder == "trials":
+        return EPHEMERAL
+    if item.path == top:
+        return ""
+    if name == job_record.NAME:
+        return "the record of a job"
+    if (it := item.object) and _shipped_class(it) == "Queue":
+        has_jobs = it.saved.calls or msgpack.decode(it.saved.base)["jobs"]
+        return "a queue with jobs" if has_jobs else ""
+    return "" if parent == top else _WORK.get(folder, "")
+
+
+def _is_passing(item: Item, parent: str, name: str) -> bool:
+    labels = recipe_layout.EXCLUSIVE, recipe_layout.SHARED
+    return (
+        item.owner > 0
+        or item.owner == RECIPE_OWNER  # the nodes would delete these two at once
+        or (item.owner == CONTAINER_OWNER and item.counter > 0)
+        or parent.endswith(cache_layout.FOLDER.decode())
+        or item.path.endswith(actor_layout.SECRET)  # somebody who has left may know it
+        or any(it.delay_ms for it in recipe_layout.queue([name.removesuffix(".timer")], *labels))
+    )
+
+
+def _folder_of(path: str) -> str:
+    found = _FOLDER.search(path)
+    return found[1] if found else ""
+
+
+def _record_in(path: str, data: bytes | None) -> Record | None:
+    is_record = _folder_of(parent_of(path)) == "state"
+    return actor_records.decode(data or b"", Record) if is_record else None
+
+
+def _shipped_class(it: Object) -> str:
+    fields = set(msgpack.decode(it.saved.base))
+    return next((name for name, own in _SHIPPED.items() if own <= fields), "")
+
+
+# ---- what to do with a znode that exists ---------------------------------------------------------
+
+
+def obstacle(item: Item, present: Present) -> str:
+    """Why neither this znode nor any below it can be copied; else empty."""
+    if present.stat.is_ephemeral:
+        return "an ephemeral znode is in its place"
+    if present.class_name != (item.object.class_name if item.object else ""):
+        what = f"an object of class {present.class_name}" if present.class_name else "a plain znode"
+        return f"{what} is in its place; delete that first"
+    if _is_class(item, present) and present.data[:5] != (item.data or b"")[:5]:
+        return "these actors now have another number of partitions; delete the class first"
+    return ""
+
+
+def _is_class(item: Item, present: Present) -> bool:
+    return bool(_CLASS.search(item.path)) and present.data[:5].isdigit()
+
+
+def has_holders(item: Item) -> bool:
+    """Whether an older state could give a lock or a lease to a second holder."""
+    it = item.object
+    return it is not None and (_shipped_class(it) or it.class_name) in _WITH_HOLDERS
+
+
+def new_data(item: Item, present: Present) -> bytes:
+    """The data that a plain znode should have; bookkeeping of nodes and workers stays."""
+    is_usage = item.path.endswith("/zookeeper_stats") and _is_within(item.path, _QUOTAS)
+    if is_usage or _is_class(item, present) or _folder_of(item.path) == "state":
+        return present.data
+    then, now = _record_in(item.path, item.data), _record_in(item.path, present.data)
+    if then is None or now is None:
+        return item.data or b""
+    now.state, now.reminders = then.state, then.reminders | now.reminders
+    return actor_records.encode(now)
+
+
+def differences(item: Item, present: Present) -> list[str]:
+    """Which of "data" and "ACL" differ."""
+    if item.is_parent_only:
+        return []
+    if item.object is None:
+        is_same = new_data(item, present) == present.data
+    else:
+        is_same = _is_same_state(item.object, present)
+    return ["data"] * (not is_same) + ["ACL"] * (not is_same_acl(item.acl, present.acl))
+
+
+def _is_same_state(it: Object, present: Present) -> bool:
+    """The numbers that an import raises do not count."""
+    saved, name = it.saved, _shipped_class(it)
+    if saved.calls:
+        return False
+    if saved.shape and present.base and not name:
+        return saved.base == present.base
+    then = plain(saved.base) if saved.shape else saved.base
+    now = plain(present.base) if saved.shape and present.base else present.data
+    return then == now or (bool(name and now) and _content(name, then) == _content(name, now))
+
+
+def _content(name: str, data: bytes) -> dict[str, Any]:
+    fields = {key: it for key, it in msgpack.decode(data).items() if key not in COUNTERS[name]}
+    for job in fields.get("jobs", {}).values() if name == "Queue" else ():
+        job["attempts_max"] -= job.pop("attempt")
+    return fields

@@ -1,0 +1,137 @@
+"""``quorate import --from-backup``: reads the file, runs the writer, and prints the results."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import click
+
+from quorate.cli.importing import choices
+from quorate.cli.importing.copier import first_error
+from quorate.cli.importing.subtree import Subtree, read_subtree
+from quorate.cli.importing.writer import CREATED, DIFFERENT, EQUAL, FAILED, OVERWRITTEN, Writer
+from quorate.cli.live import bar
+from quorate.cli.options import print_json
+from quorate.cli.progress import Progress
+from quorate.client import Client, NoAuth
+from quorate.client.address import encode_path
+from quorate.client.errors import shown_path
+from quorate.errors import Refused, UsageError
+from quorate.printable import printable
+
+_SKIPPED = "skipped"
+_OUTCOMES = (CREATED, OVERWRITTEN, EQUAL, DIFFERENT, FAILED, _SKIPPED, choices.EPHEMERAL)
+
+
+def run(
+    file: Path, path: str, target: Client, *, overwrites: bool, is_dry: bool, as_json: bool
+) -> None:
+    """Copy the subtree at ``path``; raises ``Refused`` if the cluster still differs from it."""
+    encode_path(path)
+    client, root = Client(target._engine), target._root  # noqa: SLF001
+    top = (root + path).rstrip("/") or "/"
+    with Progress(quiet=False) as progress:
+        subtree = _read(file, path, progress)
+        plan = choices.plan(subtree.items, path, root)
+        if not (plan.levels or plan.skipped):
+            reason = _lack(subtree) if subtree.lacks else "give the whole path, as it was then"
+            raise UsageError(f"{file} has nothing to copy at {shown_path(path)}: {reason}")
+        for warning in subtree.warnings:
+            progress.say(f"warning: {warning}")
+
+        def show(done: int, total: int) -> None:
+            if not done % 100:
+                progress.update(lambda: f"{bar(done, total)} {done:,} of {total:,} znodes")
+
+        writer = Writer(client, plan, overwrites, is_dry, show)
+        try:
+            asyncio.run(_write(writer, top))
+        except BaseException as error:
+            if writer.results and not is_dry:
+                progress.say("the import has stopped midway; the same command continues it")
+            raise first_error(error) from None
+        finally:
+            if writer.lent:
+                example = shown_path(min(writer.lent))
+                progress.say(
+                    f"warning: {len(writer.lent):,} znodes, such as {example}, "
+                    "give the importer all permissions until an import has copied their children"
+                )
+    report = _report(writer, subtree, top)
+    if as_json:
+        print_json(report)
+    else:
+        _print(report)
+    if remedies := _remedies(report, subtree, overwrites=overwrites):
+        raise Refused("; ".join(remedies))
+
+
+def _read(file: Path, path: str, progress: Progress) -> Subtree:
+    done, total = 0, file.stat().st_size
+
+    def show(size_bytes: int) -> None:
+        nonlocal done
+        done += size_bytes
+        progress.update(lambda: f"{bar(done, max(done, total))} reading {file}")
+
+    return read_subtree(file, path, show)
+
+
+async def _write(writer: Writer, top: str) -> None:
+    async with writer.client:
+        with suppress(NoAuth):  # each znode then says so
+            await writer.client.sync(top)  # a node that lags may still have what was deleted
+        await writer.run()
+
+
+def _report(writer: Writer, subtree: Subtree, top: str) -> dict[str, Any]:
+    rows = [(path, *result) for path, result in writer.results.items()]
+    for path, reason in writer.plan.skipped.items():
+        rows.append((path, reason if reason == choices.EPHEMERAL else _SKIPPED, reason))
+    counts = Counter(outcome for _, outcome, _ in rows)
+    return {
+        "path": top,
+        "dry_run": writer.is_dry,
+        **{outcome: counts[outcome] for outcome in _OUTCOMES},
+        "lacks": subtree.lacks,
+        "warnings": subtree.warnings,
+        "znodes": [
+            {"path": path, "outcome": outcome, "remark": remark}
+            for path, outcome, remark in sorted(rows)
+            if outcome not in (EQUAL, choices.EPHEMERAL)
+        ],
+    }
+
+
+def _print(report: dict[str, Any]) -> None:
+    for row in report["znodes"]:
+        path, outcome, remark = row.values()
+        # A failure without a remark follows from that of its parent.
+        if report["dry_run"] if outcome == CREATED else remark:
+            click.echo(printable(f"{outcome:<11} {path}" + (remark and f" ({remark})")))
+    counts = ", ".join(f"{report[each]:,} {each}" for each in _OUTCOMES if report[each])
+    ending = "; this dry run has changed nothing" * report["dry_run"]
+    click.echo(f"{shown_path(report['path'])}: {counts}{ending}")
+    if report[_SKIPPED]:
+        click.echo("What was skipped could repeat work. To copy it, name it with --path.")
+
+
+def _remedies(report: dict[str, Any], subtree: Subtree, *, overwrites: bool) -> list[str]:
+    found = []
+    if report[FAILED]:
+        found.append("some znodes cannot be copied: remove the cause, and repeat the command")
+    if report[DIFFERENT]:
+        advice = "" if overwrites else ", unless you pass --overwrite"
+        found.append(f"the znodes that are different stay as they are{advice}")
+    if subtree.lacks:
+        found.append(_lack(subtree))
+    return found
+
+
+def _lack(subtree: Subtree) -> str:
+    groups = " and ".join(f"group {each}" for each in subtree.lacks)
+    return f"the backup lacks what {groups} owned there; import that from another backup"

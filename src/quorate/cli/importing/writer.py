@@ -1,0 +1,256 @@
+"""Writes a plan (``choices.py``) to a serving cluster, as any client could.
+
+It keeps no notes: a run compares each znode, so it can follow one that was interrupted.
+
+Invariants:
+    * it deletes no znode of others, and replaces only the very data that it has compared
+    * a counter is raised before the first child is copied, and never lowered
+    * the backup's data is never under an ACL with more readers than it had, but for a loan
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from quorate.cli.importing import choices, loans
+from quorate.cli.importing.choices import Item, Plan, Present, parent_of
+from quorate.cli.importing.copier import concurrently
+from quorate.cli.importing.counters import raise_counter, read_counter
+from quorate.cli.importing.kinds import class_of
+from quorate.cli.importing.object_requests import import_object, require_class, saved_state
+from quorate.client import BadVersion, Client, NoAuth, NodeExists, NoNode, Permission, Unsupported
+from quorate.client.core import requests
+from quorate.errors import Refused, UsageError
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.extensions import RECIPE_MODE
+from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_OWNER, OpCode
+from quorate.tree.znode import RECIPE_OWNER, has_ttl
+
+CREATED: Final = "created"
+OVERWRITTEN: Final = "overwritten"
+EQUAL: Final = "equal"
+DIFFERENT: Final = "different"
+FAILED: Final = "failed"
+
+_TRIES: Final = 4
+_BATCH_BYTES: Final = 4 << 20
+"""So much is under way at most, and the writes of other clients wait behind no more."""
+_ITEM_BYTES: Final = 2_048
+_CONTAINER_MODE, _TTL_MODE = 4, 5
+
+
+class Result(NamedTuple):
+    """What became of one znode, or would; ``outcome`` is one of the constants above."""
+
+    outcome: str
+    remark: str = ""
+
+
+@dataclass(slots=True)
+class Writer:
+    """One run.
+
+    Attributes:
+        client: connected, and without a chroot.
+        results: by path; none for a parent that was there.
+        lent: the paths that still have a loan (``loans.py``).
+    """
+
+    client: Client
+    plan: Plan
+    overwrites: bool = False
+    is_dry: bool = False
+    on_progress: Callable[[int, int], None] | None = None
+    results: dict[str, Result] = field(default_factory=dict)
+    lent: set[str] = field(default_factory=set)
+    _items: dict[str, Item] = field(default_factory=dict)
+    _identities: list[tuple[str, str]] = field(default_factory=list)
+    _placed: set[str] = field(default_factory=set)  # their children can follow
+
+    async def run(self) -> None:
+        """Copy all that the cluster takes; raises ``QuorateError`` if that stops answering."""
+        self._items = {item.path: item for level in self.plan.levels for item in level}
+        self._identities = await self.client.whoami()
+        for level in self.plan.levels:
+            batch, size_bytes = [], 0
+            for item in level:
+                batch.append(item.path)
+                data = item.object.saved.base if item.object else item.data
+                size_bytes += _ITEM_BYTES + len(data or b"")
+                if size_bytes > _BATCH_BYTES or item is level[-1]:
+                    await concurrently(batch, self._copy)
+                    batch, size_bytes = [], 0
+        # The next run needs the loan on a parent that still lacks a child.
+        unfinished = set(map(parent_of, self._items.keys() - self._placed))
+        if not self.is_dry:
+            await concurrently(sorted(self.lent - unfinished), self._end_loan)
+
+    async def _copy(self, path: str) -> None:
+        try:
+            if path != "/" and parent_of(path) not in self._placed:
+                self.results[path] = Result(FAILED)
+            else:
+                await self._place(self._items[path])
+        except (Refused, UsageError) as error:
+            self.results[path] = Result(FAILED, str(error))
+        if self.on_progress is not None:
+            self.on_progress(len(self.results), len(self._items))
+
+    async def _place(self, item: Item) -> None:
+        parent = parent_of(item.path)
+        is_missing = parent in self.results and self.results[parent].outcome == CREATED
+        for _ in range(_TRIES):
+            try:
+                await (self._create(item) if is_missing else self._compare(item))
+            except NodeExists:
+                is_missing = False
+            except NoNode:
+                if is_missing:  # the nodes delete an empty container, and a znode after its TTL
+                    await self._place(self._items[parent])
+                is_missing = True
+            else:
+                return
+        raise Refused("somebody keeps deleting it or its parent")
+
+    # ---- a missing znode -------------------------------------------------------------------------
+
+    async def _create(self, item: Item) -> None:
+        path, acl = item.path, self._acl_for(item)
+        if item.object is not None:
+            await require_class(self.client, path, item.object)
+        if self.is_dry:
+            pass
+        elif item.object is not None:
+            await import_object(self.client, path, item.object, acl)
+        else:
+            await self._create_plain(item, acl)
+        self._placed.add(path)
+        remark = f"an object of class {item.object.class_name}" if item.object else ""
+        self.results[path] = Result(CREATED, "a parent" if item.is_parent_only else remark)
+
+    async def _create_plain(self, item: Item, acl: loans.Entries) -> None:
+        path, wire_path = item.path, item.path.encode()
+        sent = [self._send(requests.create(_creation(item, acl), wire_path, path))]
+        if item.counter:  # right behind it, before another client takes the name of a child
+            sent.append(self._send(requests.raise_counter(wire_path, path, item.counter)))
+        created, *raised = await asyncio.gather(*sent, return_exceptions=True)
+        if isinstance(created, BaseException):
+            raise created
+        if acl != item.acl:
+            self.lent.add(path)
+        if any(raised):
+            await self._raise_counter(item)
+
+    def _send(self, request: requests.Request[Any]) -> Awaitable[Any]:
+        return self.client._call(request, None)  # noqa: SLF001
+
+    def _acl_for(self, item: Item, needed: int = 0) -> loans.Entries:
+        needed |= Permission.CREATE * item.has_children | Permission.ADMIN * bool(item.counter)
+        return loans.lent(item.acl, int(needed), self._identities)
+
+    async def _raise_counter(self, item: Item) -> None:
+        if item.counter and not self.is_dry:
+            present = await read_counter(self.client, item.path)
+            if present < item.counter:
+                await raise_counter(self.client, item.path, present, item.counter)
+
+    # ---- a znode that exists ---------------------------------------------------------------------
+
+    async def _compare(self, item: Item) -> None:
+        path = item.path
+        try:
+            present = await self._read(path)
+        except NoAuth:  # those below it have ACLs of their own
+            self._placed.add(path)
+            if item.is_parent_only:
+                return
+            raise
+        if reason := choices.obstacle(item, present):
+            raise Refused(reason)
+        if loans.MARK in present.acl and loans.is_same_acl(item.acl, present.acl):
+            self.lent.add(path)
+        await self._raise_counter(item)
+        if path in self._placed:  # a sibling has made their parent again
+            return
+        self._placed.add(path)
+        if parts := choices.differences(item, present):
+            self.results[path] = await self._resolve(item, present, parts)
+        elif not item.is_parent_only:
+            self.results[path] = Result(EQUAL)
+
+    async def _read(self, path: str) -> Present:
+        data, stat = znode = await self.client.get(path)
+        acl = (await self.client.get_acl(path)).entries
+        name = await class_of(self.client, path, znode)
+        base = await saved_state(self.client, path) if name else None
+        return Present(data, stat, acl, name, base or b"")
+
+    async def _resolve(self, item: Item, present: Present, parts: list[str]) -> Result:
+        remark = " and ".join(parts)
+        if "data" in parts and choices.has_holders(item):
+            return Result(DIFFERENT, f"{remark}; it may have holders, and is never overwritten")
+        if not self.overwrites:
+            return Result(DIFFERENT, remark)
+        if item.object is not None and "data" in parts:
+            await require_class(self.client, item.path, item.object)
+        try:
+            if not self.is_dry:
+                await self._overwrite(item, present, parts)
+        except (BadVersion, NoNode, NodeExists):
+            return Result(DIFFERENT, f"{remark}; somebody has changed it during the import")
+        return Result(OVERWRITTEN, remark)
+
+    async def _overwrite(self, item: Item, present: Present, parts: list[str]) -> None:
+        if parts == ["data", "ACL"] and loans.hides_more(item.acl, present.acl):
+            acl = self._acl_for(item, Permission.WRITE | Permission.ADMIN)
+            version = await self._set_acl(item, acl, present.stat.aversion)
+            try:
+                await self._set_data(item, present)
+            except (Refused, UsageError):  # the data that stays keeps its readers
+                await self._set_acl(item, present.acl, version)
+                raise
+            return
+        if "data" in parts:
+            await self._set_data(item, present)
+        if "ACL" in parts:
+            await self._set_acl(item, self._acl_for(item), present.stat.aversion)
+
+    async def _set_data(self, item: Item, present: Present) -> None:
+        if item.object is not None:
+            await import_object(self.client, item.path, item.object, item.acl, present.stat.mzxid)
+            return
+        data = choices.new_data(item, present)
+        try:
+            await self.client.set(item.path, data, if_unchanged=present.stat)
+        except Unsupported:  # below feature level 2
+            await self.client.set(item.path, data, version=present.stat.version)
+
+    async def _set_acl(self, item: Item, acl: loans.Entries, version: int) -> int:
+        stat = await self.client.set_acl(item.path, acl, version=version)
+        (self.lent.add if loans.MARK in acl else self.lent.discard)(item.path)
+        return stat.aversion
+
+    async def _end_loan(self, path: str) -> None:
+        try:
+            entries, stat = await self.client.get_acl(path)
+            if loans.MARK in entries:  # else somebody has set another ACL
+                await self.client.set_acl(path, loans.without_loan(entries), version=stat.aversion)
+        except NoNode:
+            pass
+        except Refused as error:
+            self.results[path] = Result(FAILED, str(error))
+            return
+        self.lent.discard(path)
+
+
+def _creation(item: Item, acl: loans.Entries) -> wire.Part:
+    opcode, mode, ttl_ms = OpCode.CREATE2, RECIPE_MODE * (item.owner == RECIPE_OWNER), None
+    if item.owner == CONTAINER_OWNER:
+        opcode, mode = OpCode.CREATE_CONTAINER, _CONTAINER_MODE
+    elif has_ttl(item.owner):
+        mode, ttl_ms = _TTL_MODE, item.owner - TTL_OWNER
+    encoded = requests.encode_acl(acl)
+    return wire.create(item.path.encode(), item.data, mode, encoded, opcode=opcode, ttl_ms=ttl_ms)
