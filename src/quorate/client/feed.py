@@ -84,7 +84,12 @@ class Feed:
         return self
 
     async def __anext__(self) -> Batch:
-        try:
-            return await self.next()
-        except ClientClosed:
-            raise StopAsyncIteration from None
+        core = self._core
+        if core.is_over or not core.items:
+            try:
+                return await self.next()
+            except ClientClosed:
+                raise StopAsyncIteration from None
+        batch = core.items.popleft()  # as ``next`` does, without the cost of its calls
+        self._cursor = batch.cursor
+        return batch

@@ -45,7 +45,7 @@ COMPILED_PARTS = (
     *("client/core/session", "client/core/traffic", "client/core/requests"),
     *("client/core/frames", "client/core/numbering", "client/core/lease"),
     *("client/core/in_doubt_writes", "client/core/shortcut", "client/core/session_state"),
-    "client/core/rehearsal",
+    *("client/core/rehearsal", "client/core/batches"),
 )
 """The packages and modules on the request path."""
 INTERPRETED_PARTS = (

@@ -7,7 +7,8 @@ Read the files in this order. None imports a later one, not even for a type.
     services    session_state, watching, one_shot_watches, made_paths, access, timetable, lookout
     recipes     participant, contender, sweeper, parties, calls, cache, agenda, cluster_date, job
     session     lease_keeper, participants, effects, session
-    above it    shortcut, rehearsal, draft, cuts, rotation, routing/, merging/, actors/
+    above it    shortcut, rehearsal, draft, cuts, rotation, batches, feed
+    packages    routing/, merging/, actors/
 
 Other code reads a part's attributes, and calls its methods to change them:
 

@@ -1,4 +1,4 @@
-"""One feed in the client: what to ask next, and how pages become batches (``protocol/feeds.py``).
+"""One feed in the client: what to ask next, and which pages count (``protocol/feeds.py``).
 
 Invariants:
     * at most one request is unanswered, and only pages with its serial count; so each page
@@ -8,30 +8,24 @@ Invariants:
 
 from __future__ import annotations
 
-import re
 from enum import Enum
 from typing import Any, Final
 
 from quorate.client.core import requests
+from quorate.client.core.batches import decode_batches, format_cursor, parse_cursor
 from quorate.client.core.participant import TRANSIENT
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import Inbox
 from quorate.client.errors import QuotaExceeded, Unreachable, Unsupported, where_of
-from quorate.client.values import Batch, Stat, Znode
+from quorate.client.values import Batch, Znode
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol import feeds as wire
 from quorate.protocol.jute import encode_buffer
-from quorate.protocol.zookeeper import STAT, OpCode
+from quorate.protocol.zookeeper import OpCode
 
 NAME: Final = "feed"
 
-_CURSOR: Final = re.compile(r"f1-([0-9a-f]{26})-([0-7][0-9a-f]{15})")
 _SERIAL_MAX: Final = 2**31 - 1
-_STAT_AT: Final = wire.ENTRY_HEAD.size
-_PATH_AT: Final = wire.PATH_AT
-_head_at: Final = wire.ENTRY_HEAD.unpack_from
-_stat_at: Final = STAT.unpack_from
-_new: Final = tuple.__new__
 
 
 class _Due(Enum):
@@ -70,7 +64,7 @@ class FeedCore(Inbox[Batch]):
         self.is_confirmed = False
         self.failure: QuorateError | None = None
         self._prefix_size = prefix_size
-        self._scope, self._zxid = (wire.NO_SCOPE, 0) if after is None else _parse_cursor(after)
+        self._scope, self._zxid = (wire.NO_SCOPE, 0) if after is None else parse_cursor(after)
         self._serial = self._step = 0
         self._loaded: dict[str, Znode | None] = {}
         self._due = _Due.PAGE
@@ -136,8 +130,8 @@ class FeedCore(Inbox[Batch]):
             self._take_entries(page, flags)
 
     def _take_entries(self, page: bytes, flags: int) -> None:
-        prefix = f"f1-{self._scope.hex()}-"
-        batches, cursor = self._decode(page, prefix), f"{prefix}{self._zxid:016x}"
+        batches = decode_batches(page, self._scope, self._prefix_size)
+        cursor = format_cursor(self._scope, self._zxid)
         if flags & wire.LOADING:
             if flags & wire.FIRST:
                 self._loaded, self._step = {}, 0
@@ -158,38 +152,9 @@ class FeedCore(Inbox[Batch]):
             else:
                 self._loaded[path] = znode
 
-    def _decode(self, page: bytes, prefix: str) -> list[Batch]:
-        batches: list[Batch] = []
-        znodes: dict[str, Znode | None] = {}
-        at, end, skip, last_zxid = wire.PAGE_HEAD.size, len(page), self._prefix_size, -1
-        while at < end:
-            zxid, path_size, data_size = _head_at(page, at)
-            if zxid != last_zxid:
-                last_zxid, znodes = zxid, {}
-                batches.append(_new(Batch, (znodes, f"{prefix}{zxid:016x}", False)))
-            data_at = at + _PATH_AT + path_size
-            path = page[at + _PATH_AT + skip : data_at].decode() or "/"
-            if data_size < 0:
-                znodes[path], at = None, data_at
-            else:
-                stat, at = _new(Stat, _stat_at(page, at + _STAT_AT)), data_at + data_size
-                znodes[path] = _new(Znode, (page[data_at:at], stat))
-        return batches
-
 
 def _body(frame: bytes, at: int) -> bytes:
     return frame[at:]
-
-
-def _parse_cursor(cursor: object) -> tuple[bytes, int]:
-    """Blanks around it are ignored, as a file may have them."""
-    found = _CURSOR.fullmatch(cursor.strip()) if isinstance(cursor, str) else None
-    if found is None:
-        raise UsageError(
-            f"{NAME}: {cursor!r:.80} is not a cursor; pass the str that a batch has as its "
-            "cursor, or None to begin with the whole subtree"
-        )
-    return bytes.fromhex(found[1]), int(found[2], 16)
 
 
 def unsupported(path: str) -> Unsupported:

@@ -85,7 +85,12 @@ class Feed:
         return self
 
     def __next__(self) -> Batch:
-        try:
-            return self.next()
-        except ClientClosed:
-            raise StopIteration from None
+        core = self._core
+        if core.is_over or not core.items:
+            try:
+                return self.next()
+            except ClientClosed:
+                raise StopIteration from None
+        batch = core.items.popleft()  # as ``next`` does, without the cost of its calls
+        self._cursor = batch.cursor
+        return batch
