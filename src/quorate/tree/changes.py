@@ -9,6 +9,8 @@ Listeners belong to one node and are not state: loading a snapshot removes them 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from quorate.tree.znode import Stored
 
 
@@ -21,3 +23,13 @@ class ChangeListener:
     def before_removal(self, path: bytes, znode: Stored) -> None:
         """It is about to be deleted."""
         self.before_change(path, znode)
+
+
+class PathListener(ChangeListener):
+    """Passes each path to a function: interpreted code cannot extend a compiled class."""
+
+    def __init__(self, tell: Callable[[bytes], None]) -> None:
+        self._tell = tell
+
+    def before_change(self, path: bytes, znode: Stored | None) -> None:  # noqa: ARG002
+        self._tell(path)

@@ -439,8 +439,8 @@ class Tree:
         state = self._state
         if not self._is_reapable(path, time_ms) or state.is_pinned(path):
             return False
+        remove(state, self.watches, state.zxid + 1, path, state.znodes[path])
         state.zxid += 1
-        remove(state, self.watches, state.zxid, path, state.znodes[path])
         return True
 
     def _is_reapable(self, path: bytes, time_ms: int, *, with_containers: bool = True) -> bool:

@@ -29,6 +29,9 @@ def _during_a_claim(fault: str) -> str:
     return f"{_JOBS}duration 19s; 1 0s job every=4s; 1 1s lag for=18s by=100ms; {faults}"
 
 
+_FEEDS = "workload feeds; nodes 1; duration 3s; 1 0s settings operator; "
+_CHILDREN = " ".join(f"put:/f/a/x{n}" for n in range(20))
+
 SCRIPTS = {
     # actors
     "saves-without-the-hold": (
@@ -227,5 +230,10 @@ SCRIPTS = {
     ),
     "trusts-what-a-damaged-node-acknowledged": (
         f"{_LOGGED}at 3s kill 2; {'at 3s rot 2 wal; ' * 6}at 3.1s restart 2"
+    ),
+    "feed-ignores-a-later-login": f"{_FEEDS}1 0s write secret:/f/a; 2 1s mirror /f; 2 2s login",
+    "feed-walks-below-a-hidden-parent": (
+        f"{_FEEDS}1 0s write {_CHILDREN}; 1 1s mirror /g; 2 1s lag for=2s by=50ms; 2 2s mirror /f; "
+        f"1 2.12s write secret:/f/a {_CHILDREN}"
     ),
 }

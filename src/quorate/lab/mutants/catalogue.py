@@ -39,6 +39,7 @@ _MODULES = (
     "actors",
     "actor_drivers",
     "merging",
+    "feeds",
     "recipes",
     "groups",
     "following",

@@ -51,6 +51,7 @@ def _any(name: str, description: str, *signs: str) -> Situation:
 _RAFT = DEFAULT_ENGINE
 _GROUPS = "groups moves snapshots audits regrouping moving-locks actors-in-groups"
 _ACTORS = "actors actors-in-groups"
+_FEEDS = "feeds feeds-in-groups"
 
 SITUATIONS = (
     # elections and logs
@@ -138,6 +139,16 @@ SITUATIONS = (
         "parked_endings"),
     _in("moving-locks", "hold-moved", "a held lock moves to another group", "holds_moved"),
     _in("regrouping", "group-removed", "a group is drained and removed", "groups_removed"),
+    # feeds
+    _in(_FEEDS, "feed-below-floor", "a cursor just below a ring's floor is reset", "below_reset"),
+    _in(_FEEDS, "feed-at-floor", "a cursor at a ring's floor continues", "floor_continued"),
+    _in(_FEEDS, "feed-ahead", "a cursor just ahead of its node continues", "ahead_continued"),
+    _in(_FEEDS, "feed-resumed", "a new process continues from a saved cursor", "resumed"),
+    _in(_FEEDS, "feed-node-down", "a node goes down once mirrors exist", "nodes_down"),
+    _in(_FEEDS, "feed-after-snapshot", "a ring begins at a snapshot", "rings_at_snapshots"),
+    _in(_FEEDS, "feed-refused", "an ACL or a grant shuts a reader out", "refused_NoAuth"),
+    _in("feeds", "feed-restored", "a mirror is reset by a restored cluster", "resets_by_restore"),
+    _in("feeds-in-groups", "feed-moved", "a mirror is reset after a move", "resets_by_move"),
 )  # fmt: skip
 
 

@@ -19,7 +19,13 @@ from quorate.lab.simulation.world import Rng
 _SHARES = {"cells": 12, "tree": 4, "locks": 2}
 """Seeds per round; other workloads get one. All stand on consensus, and ``cells`` is cheapest."""
 
-ROUND = tuple(name for name in workload_names() for _ in range(_SHARES.get(name, 1)))
+_IN_PLACE_OF_CELLS = {3: "feeds", 9: "feeds-in-groups"}
+"""These take such places in the round, so that all other seeds keep their workloads."""
+
+_NAMES = [name for name in workload_names() if name not in _IN_PLACE_OF_CELLS.values()]
+_PLACES = [name for name in _NAMES for _ in range(_SHARES.get(name, 1))]
+
+ROUND = tuple(_IN_PLACE_OF_CELLS.get(place, name) for place, name in enumerate(_PLACES))
 """Its length is a prime, so a workload meets all that ``plan.py`` takes from a seed's number."""
 
 _STRIDE = 12

@@ -15,7 +15,7 @@ from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.world import Rng
 from quorate.protocol.job_record import SKEW_MAX_MS
 
-WORKLOADS: Final = ("locks", "jobs", "caches")
+WORKLOADS: Final = ("locks", "jobs", "caches", "feeds")
 """Those whose checks know that time can be missing."""
 
 TIMEOUT_MAX_MS: Final = 4_000

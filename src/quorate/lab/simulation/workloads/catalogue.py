@@ -64,6 +64,14 @@ _WORKLOADS: dict[str, tuple[str, str]] = {
         "groups.lost_groups:LostGroupsWorkload",
         "several clusters, which are wiped, recovered, filled and written off",
     ),
+    "feeds": (
+        "feeds.workload:FeedsWorkload",
+        "mirrors of a subtree, while its znodes and their readers' rights change",
+    ),
+    "feeds-in-groups": (
+        "feeds.workload:FeedsInGroupsWorkload",
+        "several clusters: the same, while the subtree moves",
+    ),
 }
 
 

@@ -170,12 +170,6 @@ class MergingWorkload(ProgramWorkload):
             or (use.state != state and not use.core.data.relayed)
         ]
 
-    def _is_held_back(self, server: Any) -> bool:
-        """Whether a member that is gone for good keeps the level at which replicas are refused."""
-        running = [host.node_id for host in self._cluster.living()]
-        is_whole = all(node in running for node in server.configuration().members)
-        return not is_whole and server.replica.log_state.level < LEVEL_WITH_MERGING
-
     def is_settled(self) -> bool:
         """Whether the replicas have converged, and a seal has ended them."""
         if not self._has_converged and not self._lagging():
@@ -196,7 +190,7 @@ class MergingWorkload(ProgramWorkload):
     @liveness("documentation: merging values")
     def merging_values_converge(self) -> str | None:
         """Once faults stop, every replica shows the committed state, and a seal ends them all."""
-        is_refused = all(map(self._is_held_back, self._cores())) and super().is_settled()
+        is_refused = self._is_held_below(self._cluster, LEVEL_WITH_MERGING) and super().is_settled()
         return None if is_refused or self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:

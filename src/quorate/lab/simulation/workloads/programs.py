@@ -17,6 +17,7 @@ from quorate.lab.simulation.checks.locks import LockChecker
 from quorate.lab.simulation.faults.disaster_plan import TIMEOUT_MAX_MS, has_disaster
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS, ClientProcess
+from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.scenario import Step
@@ -134,11 +135,14 @@ class ProgramWorkload(ServerWorkload):
         former = self._processes.get(client)
         rng = former.route.rng if former else self._world.rng(name)
         route = Route(f"10.1.0.{client}", rng, has_proxy="proxy" in options)
-        settings = session_settings(self._endpoints(), options)
+        settings = self._session_settings(options)
         process = self._processes[client] = ClientProcess(name, settings, self._sockets, route)
         process.on_exit = partial(self._on_exit, client)
         self._locks.processes.append(process)
         return process
+
+    def _session_settings(self, options: Mapping[str, int]) -> SessionSettings:
+        return session_settings(self._endpoints(), options)
 
     def _on_exit(self, client: int, restart_us: int) -> None:
         self._locks.processes.remove(self._processes[client])
@@ -153,6 +157,15 @@ class ProgramWorkload(ServerWorkload):
     def _limited(self, duration_us: int) -> int:
         """The duration, cut off at the end of the faults."""
         return max(0, min(duration_us, self._scenario.duration_us - self._world.now_us))
+
+    def _is_held_below(self, cluster: VirtualCluster, level: int) -> bool:
+        """Whether a member that is gone for good keeps the feature level below this one."""
+        running = {host.node_id for host in cluster.living()}
+        return all(
+            host.replica.log_state.level < level
+            and not running.issuperset(host.core.configuration().members)
+            for host in cluster.members()
+        )
 
     def is_settled(self) -> bool:
         """Whether the replicas are equal."""
