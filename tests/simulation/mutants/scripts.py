@@ -232,6 +232,13 @@ SCRIPTS = {
         f"{_LOGGED}at 3s kill 2; {'at 3s rot 2 wal; ' * 6}at 3.1s restart 2"
     ),
     "feed-ignores-a-later-login": f"{_FEEDS}1 0s write secret:/f/a; 2 1s mirror /f; 2 2s login",
+    "feed-takes-a-push-after-a-timeout": (
+        f"{_FEEDS}1 0s write put:/f; 1 1s mirror /g; 2 0s settings request=100ms; "
+        "2 2s deafen for=150ms; 2 2s mirror /f; 1 2.05s write put:/f/a"
+    ),
+    "feed-cursor-passes-unread-batches": (
+        f"{_FEEDS}2 1s mirror /f think=2s; 1 2s write put:/f; 2 2.1s reopen"
+    ),
     "feed-walks-below-a-hidden-parent": (
         f"{_FEEDS}1 0s write {_CHILDREN}; 1 1s mirror /g; 2 1s lag for=2s by=50ms; 2 2s mirror /f; "
         f"1 2.12s write secret:/f/a {_CHILDREN}"

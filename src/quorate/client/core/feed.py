@@ -102,6 +102,7 @@ class FeedCore(Inbox[Batch]):
         self._is_asking = False
         if isinstance(answer, QuorateError):
             self._must_ask = True
+            self._serial = self._serial % _SERIAL_MAX + 1  # a node may push after the lost answer
             is_fatal = isinstance(answer, Unreachable) and not self.is_confirmed  # as for any call
             if is_fatal or not isinstance(answer, TRANSIENT):
                 self.failure = _explained(answer, self.path)

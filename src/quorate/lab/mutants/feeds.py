@@ -190,6 +190,13 @@ def feed_cursor_passes_unread_batches(self: Feed) -> str | None:
     return self._core.cursor
 
 
+@GROUP.mutant(FeedCore, "on_answer", _SOURCE)
+def feed_takes_a_push_after_a_timeout(original: Any, self: FeedCore, answer: object) -> None:
+    """Pushed pages count only if the answer that they continue has arrived."""
+    with overriding(self, "_serial", self._serial):
+        original(self, answer)
+
+
 @GROUP.mutant(FeedCore, "interrupt", _SOURCE)
 def feed_waits_on_a_lost_connection(_self: FeedCore) -> None:
     """A feed asks again on each new connection."""
