@@ -319,7 +319,7 @@ class ClientService(RequestHandler):
             sweep_views(self._state, now_ms)
         if self._state.replies.listings.size_bytes:
             self._state.replies.listings.tick(now_ms)
-        if self.tree.feeds.live:
+        if self.tree.feeds.connections:
             self.tree.feeds.tick(now_ms)
         if self.watches.unswept:
             self.watches.sweep()

@@ -81,6 +81,8 @@ class TurnBudget:
         opcode = int32_at(frame, _OPCODE_AT)
         if opcode == _GET_DATA:
             return False
+        if opcode == OpCode.FEED:  # a page is as large as a share
+            return True
         if opcode == _IN_VIEW and len(frame) >= _VIEW_BYTES + _OPCODE_AT + 4:
             frame = frame[_VIEW_BYTES:]
             opcode = int32_at(frame, _OPCODE_AT)

@@ -75,6 +75,8 @@ def apply(state: State, watches: EventSink, run: Audit, date_ms: int) -> None:
         (path,) = run.paths
         is_due = path in state.frozen and state.frozen[path].zxid == run.zxid
         if is_due and not state.is_pinned(path):  # else it is proposed again
+            if watches.ring is not None:
+                watches.ring.note_repair(state.zxid, path)
             settle(state, watches, path, run.data)
 
 

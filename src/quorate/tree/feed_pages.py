@@ -5,8 +5,8 @@ ancestors up to the feed's path. A change is judged by the ACLs of its time. If 
 have changed since, it gets no further change from before that, but begins again.
 
 A *load* needs no cut and no copy. It walks the tree while that changes, and each page also has the
-changes since the one before. A znode that did not change was walked; any other ends as its last
-change. So the sum is exact once the changes have reached the zxid of the walk's last step.
+newest change of each znode since the page before. A znode that did not change was walked; any other
+ends as its last change. So the sum is exact as of the last page.
 """
 
 from __future__ import annotations
@@ -19,7 +19,15 @@ from quorate.protocol.feeds import SCOPE_BYTES
 from quorate.protocol.jute import LONG, encode_strings
 from quorate.protocol.shards import is_within
 from quorate.tree.acl import OPEN_ACL, READ, Acl, Identities
-from quorate.tree.feed_ring import Change, Guards, Ring, Shift, encode_entry, first_after
+from quorate.tree.feed_ring import (
+    Change,
+    Guards,
+    Ring,
+    Shift,
+    encode_entry,
+    first_after,
+    readers_in,
+)
 from quorate.tree.group.listings import all_names
 from quorate.tree.logins import without_notes
 from quorate.tree.paths import ROOT
@@ -45,6 +53,7 @@ class Sight:
 
     Attributes:
         basis: which of the identities that has depended on so far.
+        verdicts: a cache by encoded ACL, which is emptied after each page.
     """
 
     def __init__(self, state: State, top: bytes, identities: Identities, basis: int) -> None:
@@ -53,7 +62,7 @@ class Sight:
         self.basis = basis
         self._state = state
         self._prefix = top if top == ROOT else top + b"/"
-        self._last_acl, self._may_read_last = OPEN_ACL, True
+        self.verdicts: dict[bytes, bool] = {}
         self._scope = b""
 
     def scope(self) -> bytes:
@@ -72,17 +81,26 @@ class Sight:
         """Whether this ACL gives READ."""
         if acl is OPEN_ACL:
             return True
-        if acl is not self._last_acl:
-            schemes = [entry.scheme for entry in acl.entries if entry.permissions & READ]
+        verdict = self.verdicts.get(acl.wire)
+        if verdict is None:
+            schemes = [scheme for scheme, _ in readers_in(acl)]
             self._state.work.left -= len(acl.entries) * NAME_WORK
             basis = _NOTHING if "world" in schemes else _ADDRESS if "ip" in schemes else _LOGINS
             if basis > self.basis:
                 self.basis, self._scope = basis, b""
-            self._last_acl, self._may_read_last = acl, acl.permits(READ, self.identities)
-        return self._may_read_last
+            verdict = self.verdicts[acl.wire] = acl.permits(READ, self.identities)
+        return verdict
+
+    def may_read_top(self) -> bool:
+        """Whether the ACL at ``top`` gives READ, if there is one."""
+        znode = self._state.znodes.get(self.top)
+        return znode is None or self.may_read(acl_of(znode, self._state.acls))
 
     def passes(self, guards: Guards) -> bool:
         """Whether all these ACLs give READ, apart from those above ``top``."""
+        self._state.work.left -= len(guards) * NAME_WORK
+        if self._state.work.left <= 0:
+            self._state.work.pulse()
         return all(size < len(self.top) or self.may_read(acl) for size, acl in guards)
 
     def is_shifted_by(self, shift: Shift) -> bool:
@@ -94,9 +112,8 @@ class Sight:
             assert self._state.group is not None
             self._state.work.left -= shift.size_bytes
             return shift.old_shards.groups_within(self.top) != [self._state.group.number]
-        return is_within(shift.path, self.top) and (
-            not shift.entry or self.passes(shift.old_guards) != self.passes(shift.guards)
-        )
+        is_inside = is_within(shift.path, self.top)
+        return is_inside and self.passes(shift.old_guards) != self.passes(shift.guards)
 
     def can_continue(self, ring: Ring, zxid: int) -> bool:
         """Whether the ring has all changes after this zxid, and the reader's rights have held."""
@@ -127,14 +144,27 @@ class Sight:
                 break
             zxid = change.zxid
             page_bytes -= _PASSED_BYTES
-            work.left -= NAME_WORK
-            if change.path.startswith(self._prefix) or change.path == self.top:
+            if self._sees(change):
                 if not change.entry:
                     return None
-                if not change.guards or self.passes(change.guards):
-                    entries.append(change.entry)
-                    page_bytes -= len(change.entry)
+                entries.append(change.entry)
+                page_bytes -= len(change.entry)
         return b"".join(entries), reached
+
+    def select_newest(self, changes: list[Change], zxid: int) -> tuple[bytes, int] | None:
+        """As ``select``, for a load. It must not fall behind, or it might never end."""
+        entries: dict[bytes, bytes] = {}
+        for change in changes[first_after(changes, zxid) :]:
+            if self._sees(change):
+                if not change.entry:
+                    return None
+                entries[change.path] = change.entry
+        return b"".join(entries.values()), self._state.zxid
+
+    def _sees(self, change: Change) -> bool:
+        self._state.work.left -= NAME_WORK
+        is_inside = change.path.startswith(self._prefix) or change.path == self.top
+        return is_inside and (not change.guards or self.passes(change.guards))
 
 
 class Load:
@@ -142,11 +172,10 @@ class Load:
 
     Attributes:
         steps: the pages that it has had.
-        zxid: of the tree at its latest step.
     """
 
     def __init__(self, state: State, ring: Ring, top: bytes) -> None:
-        self.steps = self.zxid = 0
+        self.steps = 0
         self._state = state
         self._ring = ring
         self._next = top  # empty unless a znode is due before the rest of ``_parents``
@@ -160,7 +189,6 @@ class Load:
     def walk(self, sight: Sight, page_bytes: int, used_bytes: int, bytes_max: int) -> bytes:
         """The entries of about a page of further znodes, for a reply that is partly used."""
         state = self._state
-        self.zxid = state.zxid
         self._leave_hidden_parents(sight)
         entries: list[bytes] = []
         while page_bytes > 0 and (path := self._take_path()):

@@ -14,7 +14,7 @@ from quorate.protocol.feeds import ENTRY_HEAD, is_reserved
 from quorate.protocol.merging_rows import HEAD as MERGING_HEAD
 from quorate.protocol.shards import ShardMap, encode_map
 from quorate.protocol.zookeeper import STAT
-from quorate.tree.acl import OPEN_ACL, Acl
+from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.footprint import acl_bytes
 from quorate.tree.paths import ROOT, parent_of
 from quorate.tree.table import Table
@@ -36,7 +36,7 @@ _PACK_HEAD: Final = ENTRY_HEAD.pack
 
 
 class Change:
-    """A znode as a transaction has left it; ``entry`` is empty below ``LEVELS_MAX``."""
+    """A znode as a transaction has left it; without an ``entry``, its readers begin again."""
 
     __slots__ = ("entry", "guards", "path", "size_bytes", "zxid")
 
@@ -90,21 +90,31 @@ class Ring:
     def describe(self, zxid: int, path: bytes, acl: Acl, *, is_deleted: bool) -> Change:
         """The change of a znode that has this ACL, or had it."""
         if _is_too_deep(path):
-            return Change(zxid, path, b"", ())
-        guards = self._guards_of(path, acl)
-        if not is_deleted:
-            return Change(zxid, path, encode_entry(zxid, path, self._znodes[path]), guards)
-        change = Change(zxid, path, _PACK_HEAD(zxid, len(path), -1) + _NO_STAT + path, guards)
-        change.size_bytes += acl_bytes(acl)  # the tree may no longer have it
+            above = b"/".join(path.split(b"/", LEVELS_MAX + 1)[:-1])
+            return Change(zxid, path, b"", self._guards_of(above, OPEN_ACL))
+        if is_deleted:
+            entry = _PACK_HEAD(zxid, len(path), -1) + _NO_STAT + path
+        else:
+            entry = encode_entry(zxid, path, self._znodes[path])
+        change = Change(zxid, path, entry, self._guards_of(path, acl))
+        if acl is not OPEN_ACL and not self._ends_with(acl):  # the tree may not keep this object
+            change.size_bytes += acl_bytes(acl)
         return change
+
+    def _ends_with(self, acl: Acl) -> bool:
+        """Whether the newest change has this ACL too, as most do."""
+        guards = self.changes[-1].guards if self.changes else ()
+        return len(guards) > 0 and guards[0][1] is acl
 
     def describe_acl(self, zxid: int, path: bytes, old: Acl, new: Acl) -> Change:
         """The change of a znode's ACL."""
         change = self.describe(zxid, path, new, is_deleted=False)
+        change.size_bytes += acl_bytes(old)  # earlier changes below it keep that
+        if not change.entry or readers_in(old) == readers_in(new):
+            return change
         shift = Shift(zxid, path, change.entry, change.guards)
-        if change.entry:
-            shift.old_guards = self._guards_of(path, old)
-            shift.size_bytes += acl_bytes(old) + _GUARD_BYTES * len(shift.old_guards)
+        shift.old_guards = self._guards_of(path, old)
+        shift.size_bytes = change.size_bytes + _GUARD_BYTES * len(shift.old_guards)
         return shift
 
     def _guards_of(self, path: bytes, acl: Acl) -> Guards:
@@ -143,6 +153,10 @@ class Ring:
         shift.size_bytes += _DECODED_FACTOR * len(encode_map(old))
         self.add(shift)
 
+    def note_repair(self, zxid: int, path: bytes) -> None:
+        """The copies of an object may have differed, and a reader may have followed any of them."""
+        self.add(Change(zxid, path, b"", ()))
+
     def clear(self, zxid: int) -> None:
         """This transaction changes znodes without events, so every reader must begin again."""
         self._evict(0)
@@ -157,6 +171,11 @@ class Ring:
             count += 1
         del self.changes[:count]
         del self.shifts[: first_after(self.shifts, self.floor)]
+
+
+def readers_in(acl: Acl) -> list[tuple[str, str]]:
+    """Scheme and id of those to whom an ACL gives READ."""
+    return [(entry.scheme, entry.id) for entry in acl.entries if entry.permissions & READ]
 
 
 def first_after(changes: list[Change], zxid: int) -> int:

@@ -44,6 +44,10 @@ ASSURED_FEEDS: Final = 16
 LOADS_MAX: Final = 4
 """Unfinished ones of a connection; each holds two pointers for 32 children."""
 
+LOAD_IDLE_MS: Final = 30_000
+"""A load whose client has not asked for so long is dropped."""
+
+_READERS_PER_TICK: Final = 1_000
 _PATH_BYTES: Final = 256  # a feed counts once more for each
 _HEADS_BYTES: Final = REPLY_HEADER.size + wire.PAGE_HEAD.size
 _OPCODE: Final = INT.pack(OpCode.FEED)
@@ -83,6 +87,7 @@ class _Reader:
     Attributes:
         zxid: that of the last page.
         window_bytes: what may still be pushed.
+        seen_ms: when ``Feeds.tick`` first met it; 0 until then.
     """
 
     def __init__(self, client: Any, number: int, serial: int, sight: Sight, zxid: int) -> None:
@@ -92,7 +97,7 @@ class _Reader:
         self.sight = sight
         self.zxid = zxid
         self.load: Load | None = None
-        self.window_bytes = 0
+        self.window_bytes = self.seen_ms = 0
         self.weight = 1 + len(sight.top) // _PATH_BYTES
 
     def page(self, flags: int, entries: bytes) -> bytes:
@@ -119,6 +124,7 @@ class Feeds:
     """All feeds of this node. Their clients are ``service.client.Client``.
 
     Attributes:
+        connections: those that have a feed.
         live: by path.
         reply_bytes_max: that of the node.
     """
@@ -128,10 +134,11 @@ class Feeds:
         self.reply_bytes_max = REPLY_SIZE_MAX
         self._state = state
         self._watches = watches
-        self._connections: dict[Any, _Connection] = {}
+        self.connections: dict[Any, _Connection] = {}
         self._weight = 0
         self._pushed_zxid = self._floor = 0  # the second is that of restores, as of the first
         self._progress_due_ms = self._progress_due_bytes = 0
+        self._unvisited: list[_Reader] = []
 
     # ---- requests ------------------------------------------------------------------------------
 
@@ -181,9 +188,12 @@ class Feeds:
     def _next_page(self, ring: Ring, reader: _Reader, *, is_valid: bool) -> bytes:
         state, page_bytes, flags = self._state, _page_bytes(ring), 0
         room_bytes = self.reply_bytes_max - _HEADS_BYTES
-        selected = None
-        if is_valid and reader.sight.can_continue(ring, reader.zxid):
+        if not (is_valid and reader.sight.can_continue(ring, reader.zxid)):
+            selected = None
+        elif reader.load is None:
             selected = reader.sight.select(ring.changes, reader.zxid, page_bytes)
+        else:
+            selected = reader.sight.select_newest(ring.changes, reader.zxid)
         if selected is None or len(selected[0]) > room_bytes:
             self._begin_load(ring, reader)
             selected, flags = (b"", state.zxid), wire.FIRST
@@ -191,11 +201,11 @@ class Feeds:
         if (load := reader.load) is not None:
             load.steps += 1
             flags |= wire.LOADING
-            if not load.is_walked:
-                entries += load.walk(reader.sight, page_bytes, len(entries), room_bytes)
-            if load.is_walked and reader.zxid >= load.zxid:
+            entries += load.walk(reader.sight, page_bytes, len(entries), room_bytes)
+            if load.is_walked:
                 flags |= wire.LAST
                 reader.load = None
+        reader.sight.verdicts.clear()
         if reader.load is not None:
             self._add(reader)
         elif reader.zxid == state.zxid and reader.client is not None:
@@ -205,7 +215,7 @@ class Feeds:
         return reader.page(flags, entries)
 
     def _begin_load(self, ring: Ring, reader: _Reader) -> None:
-        connection, old = self._connections.get(reader.client), reader.sight
+        connection, old = self.connections.get(reader.client), reader.sight
         if connection is not None and connection.loads >= LOADS_MAX:
             raise Refused(ErrorCode.THROTTLED_OP)
         reader.sight = Sight(self._state, old.top, old.identities, 0)
@@ -214,13 +224,13 @@ class Feeds:
     # ---- the tables ----------------------------------------------------------------------------
 
     def _admit(self, reader: _Reader) -> None:
-        connection = self._connections.get(reader.client)
+        connection = self.connections.get(reader.client)
         weight = reader.weight + (0 if connection is None else connection.weight)
         if weight > (PER_CONNECTION_MAX if self._weight < PER_NODE_MAX else ASSURED_FEEDS):
             raise Refused(ErrorCode.QUOTA_EXCEEDED)
 
     def _add(self, reader: _Reader) -> None:
-        connection = self._connections.setdefault(reader.client, _Connection())
+        connection = self.connections.setdefault(reader.client, _Connection())
         connection.readers[reader.number] = reader
         connection.weight += reader.weight
         self._weight += reader.weight
@@ -232,14 +242,16 @@ class Feeds:
         self.live.setdefault(reader.sight.top, _Audience()).readers[reader] = None
 
     def _remove(self, client: Any, number: int) -> _Reader | None:
-        connection = self._connections.get(client)
+        connection = self.connections.get(client)
         if connection is None or number not in connection.readers:
             return None
         reader = connection.readers.pop(number)
         connection.weight -= reader.weight
         self._weight -= reader.weight
         if not connection.readers:
-            del self._connections[client]
+            del self.connections[client]
+            if not self.connections:
+                self._unvisited = []
         if reader.load is not None:
             connection.loads -= 1
         else:
@@ -251,8 +263,8 @@ class Feeds:
 
     def drop(self, client: Any) -> None:
         """Forget the feeds of a closed connection."""
-        if client in self._connections:
-            for number in list(self._connections[client].readers):
+        if client in self.connections:
+            for number in list(self.connections[client].readers):
                 self._remove(client, number)
 
     # ---- pushing -------------------------------------------------------------------------------
@@ -272,7 +284,7 @@ class Feeds:
             for audience in found_above(change.path, self.live):
                 news.setdefault(audience, []).append(change)
         if all_must_ask:
-            for reader in self._all_live():
+            for reader in [each for audience in self.live.values() for each in audience.readers]:
                 self._release(reader)
         else:
             for audience, changes in news.items():
@@ -285,6 +297,7 @@ class Feeds:
         selected = None
         if self._may_push(reader) and sight.can_continue(ring, since):
             selected = sight.select(changes, since, reader.window_bytes)
+        sight.verdicts.clear()
         entries, reached = selected or (b"", -1)
         if reached < self._state.zxid or len(entries) > reader.window_bytes:
             self._release(reader)
@@ -297,33 +310,47 @@ class Feeds:
         if self._state.work.left <= 0 or reader.window_bytes <= 0:
             return False
         is_same: bool = client.session.identities == reader.sight.identities
-        return is_same and not (client.congested or client.full)
+        return is_same and not (client.congested or client.full) and reader.sight.may_read_top()
 
     def tick(self, now_ms: int) -> None:
-        """Advance the cursors of quiet feeds, so that they can continue on another node."""
-        self.push()
-        ring, zxid = self._watches.ring, self._state.zxid
+        """Visit all readers from time to time; call if there are any ``connections``."""
+        if self.live:
+            self.push()
+        ring = self._watches.ring
         assert ring is not None
-        if now_ms < self._progress_due_ms and ring.added_bytes < self._progress_due_bytes:
-            return
-        self._progress_due_ms = now_ms + PROGRESS_MS
-        self._progress_due_bytes = ring.added_bytes + ring.bytes_max // 4
-        for reader in self._all_live():
-            if reader.window_bytes <= 0 or reader.client.congested:
-                self._release(reader)
-            elif reader.zxid < zxid:
-                reader.zxid = zxid
-                self._send(reader, wire.LIVE, b"")
+        is_due = now_ms >= self._progress_due_ms or ring.added_bytes >= self._progress_due_bytes
+        if is_due and not self._unvisited:
+            self._progress_due_ms = now_ms + PROGRESS_MS
+            self._progress_due_bytes = ring.added_bytes + ring.bytes_max // 4
+            for each in self.connections.values():
+                self._unvisited += each.readers.values()
+        for _ in range(_READERS_PER_TICK):
+            if not self._unvisited:
+                break
+            reader = self._unvisited.pop()
+            connection = self.connections.get(reader.client)
+            if connection is not None and connection.readers.get(reader.number) is reader:
+                self._visit(reader, now_ms)
+
+    def _visit(self, reader: _Reader, now_ms: int) -> None:
+        """Drop an abandoned load, or advance a quiet cursor so that another node accepts it."""
+        group, reader.seen_ms = self._state.group, reader.seen_ms or now_ms
+        if reader.load is not None:
+            has_moved = group is not None and not group.owns_subtree(reader.sight.top)
+            if has_moved or now_ms - reader.seen_ms >= LOAD_IDLE_MS:
+                self._remove(reader.client, reader.number)
+        elif reader.window_bytes <= 0 or reader.client.congested:
+            self._release(reader)
+        elif reader.zxid < self._state.zxid:
+            reader.zxid = self._state.zxid
+            self._send(reader, wire.LIVE, b"")
 
     def note_login(self, client: Any) -> None:
         """A connection has a further identity, with which its feeds may see more."""
-        if client in self._connections:
-            for reader in list(self._connections[client].readers.values()):
+        if client in self.connections:
+            for reader in list(self.connections[client].readers.values()):
                 if reader.load is None:
                     self._release(reader)
-
-    def _all_live(self) -> list[_Reader]:
-        return [reader for audience in self.live.values() for reader in audience.readers]
 
     def _release(self, reader: _Reader) -> None:
         """Tell a live reader to ask."""

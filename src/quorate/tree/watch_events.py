@@ -169,6 +169,9 @@ def net_changes(events: list[tuple[int, Change]]) -> list[Change]:
     values: dict[bytes, int] = {}  # positions in ``kept``
     created: dict[bytes, None] = {}
     for event_type, change in events:
+        if event_type == DATA_CHANGED and change.path in values:
+            kept[values[change.path]] = change  # so a new parent stays before its children
+            continue
         if change.path in values:
             kept[values.pop(change.path)] = None
         if event_type == _CREATED:

@@ -10,7 +10,8 @@ import quorate
 from quorate import CREATOR_ACL, OPEN_ACL, AclEntry, Permission
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue
-from quorate.tree import feeds
+from quorate.recording import image
+from quorate.tree import feed_pages, feeds
 from support.teams import WITH_OPERATOR, grant, set_policy, two_teams
 from support.virtual_time import in_virtual_time, until
 
@@ -328,3 +329,65 @@ async def test_a_connection_has_a_limited_number_of_feeds(ann, bob):
         await kept[-1].next()
     with pytest.raises(quorate.QuotaExceeded, match="too many feeds"):
         await ann.feed("/").next()
+
+
+async def fill(client, count):
+    await client.create("/r")
+    await asyncio.gather(*[client.create(f"/r/{number}") for number in range(count)])
+
+
+@in_virtual_time(**SMALL)
+async def test_a_load_ends_although_its_reader_could_not_follow_every_write(ann, bob):
+    """Each page has only the newest value of a znode."""
+    await fill(ann, 150)
+
+    async def write():
+        while True:
+            await asyncio.gather(*[ann.set("/r/0", bytes(1_000)) for _ in range(20)])
+
+    writer = asyncio.create_task(write())
+    assert len((await bob.feed("/r").next(timeout_ms=500)).znodes) == 151
+    writer.cancel()
+
+
+@in_virtual_time(groups=2, **SMALL)
+async def test_loads_that_a_move_has_ended_do_not_keep_others_waiting(cluster, ann, bob):
+    """Their client no longer talks to that group about them. A recording can save them."""
+    await fill(ann, 100)
+    kept = [await bob.feed("/r").__aenter__() for _ in range(feeds.LOADS_MAX)]
+    with cluster.cut(bob):
+        (connection,) = cluster.tree().feeds.connections.values()
+        assert connection.loads == len(kept)
+        assert image.encode([each.load._parents for each in connection.readers.values()])
+        await ann.move("/r", group=2)
+    assert await reset(bob.feed("/other")) == {}
+
+
+@in_virtual_time()
+async def test_what_a_reader_cannot_see_does_not_reset_it(ann, bob):
+    """But it is told when the feed's own path appears, and is not for it."""
+    await ann.authenticate("digest", "ann:secret")
+    async with bob.feed("/") as above, bob.feed("/r") as own:
+        await reset(above), await reset(own)
+        await ann.create("/r", acl=CREATOR_ACL)
+        await ann.create("/r" * 102, make_parents=True)
+        assert await is_quiet(above)
+        with pytest.raises(quorate.NoAuth):
+            await own.next(timeout_ms=1_000)
+
+
+@in_virtual_time()
+async def test_long_acls_are_counted_and_judged_once_for_a_page(cluster, client, monkeypatch):
+    """The ring may be the only one to keep them."""
+    judged = []
+    acls = [[AclEntry(Permission.READ, "sasl", f"{it}{n}") for n in range(100)] for it in "ab"]
+    async with client.feed("/r") as feed:
+        await reset(feed)
+        monkeypatch.setattr(feed_pages, "readers_in", lambda acl: judged.append(acl) or [])
+        async with client.transaction() as txn:
+            for depth in range(1, 11):
+                txn.create("/r" * depth, acl=[*OPEN_ACL, *acls[depth % 2]])
+            txn.set("/r", b"1")
+        assert list(await change(feed)) == ["/r" * depth for depth in range(1, 11)]
+    assert len(judged) <= 2
+    assert cluster.tree().watches.ring.size_bytes > 10 * 100 * 50

@@ -47,8 +47,8 @@ class FeedCore(Inbox[Batch]):
 
     Attributes:
         number: unique among the client's feeds; 0 until it is opened.
-        cursor: that of the last page that has ended a transaction or a load. It is set after the
-            page's batches were appended, for a reader in another thread.
+        cursor: that of the last page that has ended a transaction or a load. It is None while
+            batches are appended, for a reader in another thread.
         is_confirmed: a node has sent a page.
         failure: ends the feed's requests until the reader has taken it.
     """
@@ -103,8 +103,9 @@ class FeedCore(Inbox[Batch]):
         if isinstance(answer, QuorateError):
             self._must_ask = True
             self._serial = self._serial % _SERIAL_MAX + 1  # a node may push after the lost answer
-            is_fatal = isinstance(answer, Unreachable) and not self.is_confirmed  # as for any call
-            if is_fatal or not isinstance(answer, TRANSIENT):
+            # Opening fails as any call does: without a node, or if a full disk refuses the start.
+            is_lasting = isinstance(answer, Unreachable) or self._due is _Due.START
+            if (is_lasting and not self.is_confirmed) or not isinstance(answer, TRANSIENT):
                 self.failure = _explained(answer, self.path)
         elif self._due is _Due.PAGE:
             assert isinstance(answer, bytes)
@@ -143,6 +144,7 @@ class FeedCore(Inbox[Batch]):
                 return
             batches = [Batch(self._loaded, cursor, is_reset=True)]
             self._loaded, self._step = {}, 0
+        self.cursor = None
         self.items.extend(batches)
         self.cursor = cursor
 

@@ -33,7 +33,7 @@ class Feed:
     def cursor(self) -> str | None:
         """The cursor after all batches returned so far. It advances while nothing changes, too."""
         newest = self._core.cursor
-        if not self._core.items:
+        if newest is not None and not self._core.items:
             self._cursor = newest
         return self._cursor
 

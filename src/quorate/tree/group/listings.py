@@ -55,18 +55,35 @@ def all_names(znodes: Table, znode: Znode) -> Iterator[bytes]:
     """Of each child that a znode has now, once and in order; the tree may change meanwhile."""
     children = znode.children
     if children is None or isinstance(children, dict):
-        return _walk(znodes, [], [], list(children or ()))
-    pages = list(children.pages)
-    return _walk(znodes, pages, [page.gone() for page in pages], list(children.recent))
+        return _Names(znodes, [], list(children or ()))
+    return _Names(znodes, list(children.pages), list(children.recent))
 
 
-def _walk(znodes: Table, pages: list[Page], gone: list[int], paths: list[bytes]) -> Iterator[bytes]:
-    for page, was_gone in zip(pages, gone, strict=True):
-        names = page.all_names()
-        if was_gone:  # one that has come back has a later place
-            names = [name for slot, name in enumerate(names) if not was_gone >> slot & 1]
-        if page.gone() != was_gone:  # a delete that is undone takes the child out of its page
-            names = [name for name in names if page.prefix + name in znodes]
-        yield from names
-    for path in paths:
-        yield path[path.rfind(b"/") + 1 :]
+class _Names:
+    """Not a generator, which a recording's checkpoint could not save. Its lists run backwards."""
+
+    def __init__(self, znodes: Table, pages: list[Page], paths: list[bytes]) -> None:
+        self._znodes = znodes
+        self._pages = pages[::-1]
+        self._gone = [page.gone() for page in self._pages]
+        self._paths = paths[::-1]
+        self._names: list[bytes] = []  # of the current page
+
+    def __iter__(self) -> _Names:
+        return self
+
+    def __next__(self) -> bytes:
+        while self._pages and not self._names:
+            page, was_gone = self._pages.pop(), self._gone.pop()
+            names = page.all_names()
+            if was_gone:  # one that has come back has a later place
+                names = [name for slot, name in enumerate(names) if not was_gone >> slot & 1]
+            if page.gone() != was_gone:  # a delete that is undone takes the child out of its page
+                names = [name for name in names if page.prefix + name in self._znodes]
+            self._names = names[::-1]
+        if self._names:
+            return self._names.pop()
+        if not self._paths:
+            raise StopIteration
+        path = self._paths.pop()
+        return path[path.rfind(b"/") + 1 :]
