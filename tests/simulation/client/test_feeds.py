@@ -11,7 +11,7 @@ from quorate import CREATOR_ACL, OPEN_ACL, AclEntry, Permission
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue
 from quorate.recording import image
-from quorate.tree import feed_pages, feeds
+from quorate.tree import audits, feed_pages, feeds
 from support.teams import WITH_OPERATOR, grant, set_policy, two_teams
 from support.virtual_time import in_virtual_time, until
 
@@ -391,3 +391,37 @@ async def test_long_acls_are_counted_and_judged_once_for_a_page(cluster, client,
         assert list(await change(feed)) == ["/r" * depth for depth in range(1, 11)]
     assert len(judged) <= 2
     assert cluster.tree().watches.ring.size_bytes > 10 * 100 * 50
+
+
+@in_virtual_time(objects=(register(Queue),))
+async def test_the_repair_of_an_object_resets_on_a_node_whose_copy_was_right(cluster, client):
+    """The reader may have come from one whose copy was wrong."""
+    await client.object("/q", Queue).put(b"1")
+    async with client.feed("/") as feed:
+        await reset(feed)
+        tree = cluster.tree()
+        tree.audit(audits.Audit(audits.FREEZE, 0, (b"/q",)), 0)
+        copy = audits.copy_of(tree.state, b"/q")
+        tree.audit(audits.Audit(audits.SETTLE, tree.zxid, (b"/q",), copy), 0)
+        assert "/q" in await reset(feed)
+
+
+@in_virtual_time(replica={"level_max": 2})
+async def test_feeds_wait_for_the_upgrade_of_all_members(cluster, client):
+    """Until then they leave no trace that an older member could not read."""
+    with pytest.raises(quorate.Unsupported, match="feature level 3"):
+        await client.feed("/").next()
+    assert not cluster.tree().state.feed_key
+
+
+@in_virtual_time()
+async def test_a_full_disk_refuses_only_the_first_feed_of_a_cluster(cluster, client):
+    """That needs a write."""
+    availability = cluster.leader().core.service.availability
+    availability.set_full(is_full=True)
+    with pytest.raises(quorate.Overloaded):
+        await client.feed("/").next(timeout_ms=1_000)
+    availability.set_full(is_full=False)
+    await reset(client.feed("/"))
+    availability.set_full(is_full=True)
+    await reset(client.feed("/"))
