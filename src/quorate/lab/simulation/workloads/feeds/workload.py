@@ -294,6 +294,7 @@ class FeedsInGroupsWorkload(FeedsWorkload, GroupsWorkload):
     """The same programs; of the ``groups`` workload it has only the nodes and their supervisors."""
 
     usual_duration_us = 3 * SECOND
+    parse_step = STEPS
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
