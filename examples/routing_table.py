@@ -30,7 +30,7 @@ def load(file: Path) -> tuple[Table, str | None]:
     return saved["table"], saved["cursor"]
 
 
-def save(file: Path, table: Table, cursor: str) -> None:
+def save(file: Path, table: Table, cursor: str | None) -> None:
     """After a crash, the file has either the old table and cursor or the new ones."""
     draft = file.with_suffix(".new")
     with draft.open("w", encoding="utf-8") as out:
@@ -41,17 +41,24 @@ def save(file: Path, table: Table, cursor: str) -> None:
 
 
 async def tables(client: quorate.Client, file: Path) -> AsyncGenerator[Table, None]:
-    """Yield the table after each transaction. A real router runs ``async for`` over this."""
+    """Yield the saved table, and a new one after each transaction, for ``async for``."""
     table, cursor = load(file)
+    if cursor is not None:  # so the router works at once, even if the cluster is down
+        yield table
     async with client.feed(ROUTES, after=cursor) as feed:
-        async for batch in feed:
+        while True:
+            try:
+                batch = await feed.next(timeout_ms=10_000)
+            except quorate.TimedOut:  # a recent cursor spares the next start a reset
+                await asyncio.to_thread(save, file, table, feed.cursor)
+                continue
             if batch.is_reset:  # at the first start, or when the cursor has become too old
                 print("the router loads all routes")
                 table.clear()
             for path, znode in batch.znodes.items():
                 route = path.removeprefix(ROUTES)
                 if znode is not None and znode.data:
-                    table[route] = znode.data.decode()
+                    table[route] = znode.data.decode(errors="replace")
                 else:
                     table.pop(route, None)
             await asyncio.to_thread(save, file, table, batch.cursor)
@@ -75,8 +82,8 @@ async def main(hosts: str, file: Path) -> None:
         await operator.delete(f"{ROUTES}/blog")
 
         async with quorate.connect(hosts) as client, aclosing(tables(client, file)) as router:
-            print(await anext(router))
-            print(await anext(router))
+            for _ in range(3):
+                print(await anext(router))
 
 
 if __name__ == "__main__":

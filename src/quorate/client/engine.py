@@ -16,8 +16,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar, cast
 
+from quorate.client import feed_host
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.feed import FeedCore
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.session import session_of
 from quorate.client.dialling import (
@@ -77,6 +79,11 @@ class Engine(Driver):
         """Run ``work(driver)`` on the client's event loop, and return its result."""
         self._callers_loop()
         return await work(self)
+
+    async def wait_for_feed(self, feed: FeedCore, due_ms: int | None, *, for_batch: bool) -> None:
+        """See ``feed_host.wait``."""
+        self._callers_loop()
+        await feed_host.wait(self, feed, due_ms, for_batch)
 
     def if_blocking(self, _call: Callable[[], Coroutine[Any, Any, T]], advice: str) -> T:
         """Raise ``UsageError(advice)``. The blocking client's engine makes the call instead."""

@@ -40,14 +40,19 @@ class FeedHost:
 
     def remove(self, feed: FeedCore) -> None:
         """Forget a feed that is over, here and on its node."""
-        if self.open.pop(feed.number, None) is not None and not self._driver.front.is_closing:
+        was_open = self.open.pop(feed.number, None) is not None
+        if was_open and feed.has_asked and not self._driver.front.is_closing:
             self._driver.submit(feed.farewell())
 
     def advance(self, feed: FeedCore) -> None:
         """Send the feed's next request, if one is due."""
-        if (request := feed.next_request()) is not None:
+        core = self._driver.core
+        is_known = core.is_own or self._driver.router is not None
+        if (request := feed.next_request(is_own=is_known, is_foreign=core.is_foreign)) is not None:
             request.future = Callback(partial(self._on_answer, feed))
             self._driver.submit(request)
+        elif feed.failure is not None:
+            wake_reader(feed)
 
     def _on_answer(self, feed: FeedCore, answer: object) -> None:
         feed.on_answer(answer)
@@ -79,23 +84,19 @@ class FeedHost:
                     self.advance(feed)
 
 
-def closed(feed: FeedCore) -> ClientClosed:
-    """The error for a feed that has ended."""
-    return ClientClosed(f"{where_of(NAME, feed.path)}: the feed or its client is closed")
-
-
-async def wait(feed: FeedCore, due_ms: int | None, for_batch: bool, driver: Driver) -> None:
+async def wait(driver: Driver, feed: FeedCore, due_ms: int | None, for_batch: bool) -> None:
     """Wait until a feed has a batch, or only until a node has confirmed it."""
     host = driver.feeds = driver.feeds or FeedHost(driver)
     if not (feed.number or feed.is_over):
         host.add(feed)
-    while not (feed.items if for_batch else feed.is_confirmed):
+    while feed.is_over or not (feed.items if for_batch else feed.is_confirmed):
         if feed.is_over or driver.front.is_closing:
-            raise copy(driver.front.failure) or closed(feed)
+            reason = f"{where_of(NAME, feed.path)}: the feed or its client is closed"
+            raise copy(driver.front.failure) or ClientClosed(reason)
+        host.advance(feed)
         if feed.failure is not None:
             failure, feed.failure = feed.failure, None
             raise failure
-        host.advance(feed)
         if not await driver.wait_for_wake(feed, due_ms):
             reason = f"{where_of(NAME, feed.path)}: no batch came within timeout_ms"
             if driver.front.state is State.CONNECTED:

@@ -4,6 +4,7 @@ import asyncio
 import json
 import signal
 import subprocess
+import sys
 from contextlib import contextmanager
 
 import machine
@@ -20,7 +21,8 @@ from support.services import needs_zookeeper
 pytestmark = pytest.mark.process
 
 
-def test_a_blocking_feed_runs_beside_other_threads_until_one_closes_it(hosts):
+@pytest.mark.parametrize("lazy", [False, True])
+def test_a_blocking_feed_runs_beside_other_threads_until_one_closes_it(hosts, lazy):
     """Their calls go on while it waits, it gets each of their writes, and its loop then ends."""
     versions = []
 
@@ -31,7 +33,7 @@ def test_a_blocking_feed_runs_beside_other_threads_until_one_closes_it(hosts):
         for _ in range(50):
             assert client.set("/a", b"").version <= client.get("/a").stat.version
 
-    with quorate.connect_sync(hosts) as client:
+    with quorate.connect_sync(hosts, lazy=lazy) as client:
         client.create("/a", make_parents=True)
         with client.feed("/a") as feed:
             reader = Threads.start(read)
@@ -42,6 +44,27 @@ def test_a_blocking_feed_runs_beside_other_threads_until_one_closes_it(hosts):
             feed.close()
             reader.result(PATIENCE)
     assert versions == list(range(151))
+
+
+FORKING = """
+import os, sys, quorate
+client = quorate.connect_sync(sys.argv[1], lazy=True)
+feed = client.feed("/a")
+feed.next()
+if os.fork():
+    os.wait()
+else:
+    try:
+        feed.next(timeout_ms=5_000)
+    except quorate.UsageError:
+        print(client.feed("/a").next().is_reset)
+"""
+
+
+def test_a_forked_child_is_told_to_open_its_own_feed(hosts):
+    """Its parent's would stay silent."""
+    command = [sys.executable, "-c", FORKING, hosts]
+    assert subprocess.check_output(command, text=True, timeout=PATIENCE) == "True\n"
 
 
 def test_a_feed_goes_on_at_another_node_when_its_own_is_killed(tmp_path):

@@ -31,6 +31,7 @@ STORIES = {
         "{'/shop': 'web1'}",
         "{'/shop': 'web1', '/blog': 'web2'}",
         "the router is down while two routes change",
+        "{'/shop': 'web1', '/blog': 'web2'}",
         "{'/shop': 'web3', '/blog': 'web2'}",
         "{'/shop': 'web3'}",
     ],

@@ -149,6 +149,8 @@ async def test_a_quiet_feed_keeps_up_with_a_busy_cluster(cluster, ann, bob):
         for _ in range(200):
             await ann.set("/busy", bytes(1_000))
         cluster.disconnect(bob)
+        assert feed.cursor is None, "the reader may not have finished its batch"
+        assert await is_quiet(feed)
         saved = feed.cursor
         await ann.create("/quiet")
         assert await change(feed) == await change(ann.feed("/quiet", after=saved))
@@ -252,8 +254,8 @@ async def test_a_feed_follows_the_grants(cluster):
         early = (await a.set("/a", b"secret")).mzxid - 1
         await a.set("/a", b"new")
         await set_policy(cluster, grants=[grant("/a", "a"), grant("/a", "b")])
-        await reset(foreign)
-        assert await reset(b.feed("/a", after=at_zxid(foreign.cursor, early))) == {"/a": b"new"}
+        cursor = (await foreign.next()).cursor
+        assert await reset(b.feed("/a", after=at_zxid(cursor, early))) == {"/a": b"new"}
         await set_policy(cluster, grants=[grant("/a", "a"), grant("/b", "b")])
         await a.set("/a", b"later")
         with pytest.raises(quorate.NoAuth):
@@ -293,7 +295,7 @@ async def test_what_cannot_be_sent_as_a_change_is_a_reset(client):
         assert len(await reset(feed)) == 100
         await client.create("/r" * 101)
         assert len(await reset(feed)) == 101
-        saved = feed.cursor
+    saved = await cursor_of(client, "/r")
     async with client.transaction() as txn:
         for name in "abc":
             txn.create(f"/r/{name}", bytes(3_000))
@@ -404,6 +406,18 @@ async def test_the_repair_of_an_object_resets_on_a_node_whose_copy_was_right(clu
         copy = audits.copy_of(tree.state, b"/q")
         tree.audit(audits.Audit(audits.SETTLE, tree.zxid, (b"/q",), copy), 0)
         assert "/q" in await reset(feed)
+
+
+@in_virtual_time()
+async def test_a_feed_that_begins_in_an_outage_waits(cluster):
+    """Longer than other calls, since its reader is often a background task."""
+    with cluster.stop():
+        client = await cluster.connect(wait=False, request_timeout_ms=1_000)
+        feed = client.feed("/r")
+        with pytest.raises(quorate.TimedOut, match="feed /r"):
+            await feed.next(timeout_ms=5_000)
+    assert await reset(feed) == {}
+    await client.close()
 
 
 @in_virtual_time(replica={"level_max": 2})

@@ -16,9 +16,9 @@ from quorate.client.core.batches import decode_batches, format_cursor, parse_cur
 from quorate.client.core.participant import TRANSIENT
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import Inbox
-from quorate.client.errors import QuotaExceeded, Unreachable, Unsupported, where_of
+from quorate.client.errors import AuthFailed, QuotaExceeded, Unsupported, where_of
 from quorate.client.values import Batch, Znode
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import Overloaded, QuorateError, UsageError
 from quorate.protocol import feeds as wire
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode
@@ -49,7 +49,7 @@ class FeedCore(Inbox[Batch]):
         number: unique among the client's feeds; 0 until it is opened.
         cursor: that of the last page that has ended a transaction or a load. It is None while
             batches are appended, for a reader in another thread.
-        is_confirmed: a node has sent a page.
+        has_asked, is_confirmed: a node may know the feed; one has sent a page.
         failure: ends the feed's requests until the reader has taken it.
     """
 
@@ -61,7 +61,7 @@ class FeedCore(Inbox[Batch]):
         self.wire_path, self.path = wire_path, path
         self.number = 0
         self.cursor = after
-        self.is_confirmed = False
+        self.has_asked = self.is_confirmed = False
         self.failure: QuorateError | None = None
         self._prefix_size = prefix_size
         self._scope, self._zxid = (wire.NO_SCOPE, 0) if after is None else parse_cursor(after)
@@ -75,14 +75,26 @@ class FeedCore(Inbox[Batch]):
         """The node may have forgotten this feed, or another one may be asked from now on."""
         self._must_ask, self._has_synced = True, False
 
-    def next_request(self) -> Request[Any] | None:
-        """The request to send now, if any; ``on_answer`` takes its value or its error."""
+    def next_request(self, *, is_own: bool, is_foreign: bool) -> Request[Any] | None:
+        """The request to send now, if any; ``on_answer`` takes its value or its error.
+
+        ZooKeeper would close the connection. So until it is known whether the service is quorate's
+        own or a foreign one, the request is a ``sync``.
+        """
         if not self._must_ask or self._is_asking or self.items or self.failure or self.is_over:
             return None
+        if is_foreign:
+            self.failure = _unsupported(self.path)
+            return None
+        if not (is_own or self.has_asked):
+            self._due = _Due.SYNC
         self._must_ask, self._is_asking = False, True
         self._serial = self._serial % _SERIAL_MAX + 1
         if self._due is _Due.SYNC:
-            return requests.sync(self.wire_path, self.path)
+            request = requests.sync(self.wire_path, self.path)
+            request.name = NAME
+            return request
+        self.has_asked = True
         if self._due is _Due.START:  # sent as a read: it may be repeated, also in a new session
             part = (int(OpCode.START_FEEDS), encode_buffer(self.wire_path))
             return Request(NAME, self.path, part, _body)
@@ -103,8 +115,9 @@ class FeedCore(Inbox[Batch]):
         if isinstance(answer, QuorateError):
             self._must_ask = True
             self._serial = self._serial % _SERIAL_MAX + 1  # a node may push after the lost answer
-            # Opening fails as any call does: without a node, or if a full disk refuses the start.
-            is_lasting = isinstance(answer, Unreachable) or self._due is _Due.START
+            # A new feed waits through an outage, but not for a certificate or for disk space.
+            is_full = isinstance(answer, Overloaded) and self._due is _Due.START
+            is_lasting = is_full or isinstance(answer, AuthFailed)
             if (is_lasting and not self.is_confirmed) or not isinstance(answer, TRANSIENT):
                 self.failure = _explained(answer, self.path)
         elif self._due is _Due.PAGE:
@@ -160,8 +173,7 @@ def _body(frame: bytes, at: int) -> bytes:
     return frame[at:]
 
 
-def unsupported(path: str) -> Unsupported:
-    """The error for a service that has no feeds."""
+def _unsupported(path: str) -> Unsupported:
     return Unsupported(
         f"{where_of(NAME, path)}: it needs quorate at feature level 3; `quorate status` names the "
         "member that holds it back, because it is down or older. On ZooKeeper, use watch()",
@@ -173,4 +185,4 @@ def _explained(error: QuorateError, path: str) -> QuorateError:
     if isinstance(error, QuotaExceeded):
         reason = "this client or its node has too many feeds; follow a common parent instead"
         return QuotaExceeded(f"{where_of(NAME, path)}: {reason}", path)
-    return unsupported(path) if isinstance(error, Unsupported) else error
+    return _unsupported(path) if isinstance(error, Unsupported) else error

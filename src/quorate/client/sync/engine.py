@@ -23,9 +23,11 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from quorate.client import feed_host
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.feed import FeedCore
 from quorate.client.core.participant import Participant
 from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Request
@@ -146,6 +148,9 @@ class Engine(Environment):
 
     def with_driver(self, work: Callable[[Driver], Coroutine[Any, Any, T]]) -> T:
         return self._run(partial(work, self._driver))
+
+    def wait_for_feed(self, feed: FeedCore, due_ms: int | None, *, for_batch: bool) -> None:
+        self._run(partial(feed_host.wait, self._driver, feed, due_ms, for_batch))
 
     def sleep(self, duration_ms: int) -> None:
         time.sleep(duration_ms / 1000)

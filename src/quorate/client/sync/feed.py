@@ -4,15 +4,12 @@
 from __future__ import annotations
 
 import weakref
-from functools import partial
 from typing import Self
 
-from quorate.client import feed_host
-from quorate.client.core.feed import FeedCore, unsupported
+from quorate.client.core.feed import FeedCore
 from quorate.client.errors import ClientClosed
 from quorate.client.sync.engine import Engine
-from quorate.client.sync.transaction import discover_service
-from quorate.client.values import Batch, State
+from quorate.client.values import Batch
 
 
 class Feed:
@@ -25,17 +22,21 @@ class Feed:
         self.path = core.path
         self._engine = engine
         self._core = core
-        self._cursor = core.cursor
+        self._cursor, self._is_in_batch = core.cursor, False
         self._finalizer = weakref.finalize(self, engine.forget, core)
         self._finalizer.atexit = False
 
     @property
     def cursor(self) -> str | None:
-        """The cursor after all batches returned so far. It advances while nothing changes, too."""
+        """The position after the batches that you have finished; it advances while none comes.
+
+        It is None from when you get a batch until you wait for the next: your copy may then be half
+        changed, and only you know whether the batch's own cursor is right.
+        """
         newest = self._core.cursor
         if newest is not None and not self._core.items:
             self._cursor = newest
-        return self._cursor
+        return None if self._is_in_batch else self._cursor
 
     def next(self, *, timeout_ms: float | None = None) -> Batch:
         """Wait for the next batch. After any error but ``ClientClosed``, you may call it again.
@@ -48,22 +49,16 @@ class Feed:
             ClientClosed: the feed or its client is closed.
         """
         core, due_ms = self._core, self._engine.due(timeout_ms)
-        while core.is_over or not core.items:
-            self._wait(due_ms, for_batch=True)
-        batch = core.items.popleft()
+        if core.is_over or not core.items:
+            self._is_in_batch = False
+            self._engine.wait_for_feed(core, due_ms, for_batch=True)
+        return self._take()
+
+    def _take(self) -> Batch:
+        self._is_in_batch = True
+        batch = self._core.items.popleft()
         self._cursor = batch.cursor
         return batch
-
-    def _wait(self, due_ms: int | None, *, for_batch: bool) -> None:
-        engine, core = self._engine, self._core
-        if core.is_over:
-            raise feed_host.closed(core)
-        if not core.number:
-            if engine.router is None and engine.core.state is not State.CONNECTED:
-                discover_service(engine, due_ms)
-            if engine.core.is_foreign:  # ZooKeeper would close the connection
-                raise unsupported(self.path)
-        engine.with_driver(partial(feed_host.wait, core, due_ms, for_batch))
 
     def close(self) -> None:
         """End the feed. Garbage collection of the iterator does the same."""
@@ -72,7 +67,7 @@ class Feed:
 
     def __enter__(self) -> Self:
         try:
-            self._wait(None, for_batch=False)
+            self._engine.wait_for_feed(self._core, None, for_batch=False)
         except BaseException:
             self.close()
             raise
@@ -85,12 +80,9 @@ class Feed:
         return self
 
     def __next__(self) -> Batch:
-        core = self._core
-        if core.is_over or not core.items:
-            try:
-                return self.next()
-            except ClientClosed:
-                raise StopIteration from None
-        batch = core.items.popleft()  # as ``next`` does, without the cost of its calls
-        self._cursor = batch.cursor
-        return batch
+        if self._core.items and not self._core.is_over:
+            return self._take()
+        try:
+            return self.next()
+        except ClientClosed:
+            raise StopIteration from None

@@ -78,7 +78,7 @@ class FeedChecker:
 
     def on_cursor(self, mirror: Mirror, cursor: str | None) -> None:
         """A reader saves its feed's cursor, which may have advanced without a batch."""
-        if cursor != mirror.cursor:
+        if cursor not in (None, mirror.cursor):
             self.feeds_give_each_change_once(mirror, zxid_of(cursor), {})
             mirror.cursor = cursor
 
