@@ -61,7 +61,7 @@ def test_the_objects_of_a_release_come_into_a_new_cluster(release, tmp_path):
     expected, file = test_objects.unpack(release, tmp_path), tmp_path / "backup.q"
     with SteadyCluster(tmp_path / "new", 1, test_objects.options(expected, tmp_path)) as cluster:
         cluster.start()
-        for path in ("/", "/queue"):
+        for path in ("/", "/queue", "/lock"):
             imported(file, path, cluster.servers)
         assert steady(values(cluster.servers, expected["backup"])) == steady(expected["backup"])
         shell(cluster.servers, "call /counter add 1\n")

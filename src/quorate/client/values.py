@@ -174,8 +174,24 @@ def inherits(acl: object) -> bool:
     return isinstance(acl, (tuple, list)) and PARENT_ACL[0] in acl
 
 
+LOAN_BEGIN: Final = AclEntry(Permission(0), "digest", "quorate-import:x")
+LOAN_END: Final = AclEntry(Permission(0), "digest", "quorate-import-end:x")
+
+
+def without_loan(acl: Sequence[AclEntry]) -> tuple[AclEntry, ...]:
+    """An ACL without the rights that an import has lent itself (``cli/importing/loans.py``)."""
+    if LOAN_BEGIN not in acl[1:] or LOAN_END not in acl:
+        return tuple(acl)
+    begin, end = acl.index(LOAN_BEGIN), acl.index(LOAN_END)
+    lent = acl[begin + 1 : end]
+    if end < begin or any(it.permissions != Permission.ALL or it.scheme == "world" for it in lent):
+        return tuple(acl)  # no import has written this
+    return (*acl[:begin], *acl[end + 1 :])
+
+
 def inherited(acl: Sequence[AclEntry], above: Sequence[AclEntry], parent: str) -> list[AclEntry]:
     """Return ``acl`` with ``PARENT_ACL`` replaced by ``above``, the ACL of the znode ``parent``."""
+    above = without_loan(above)
     if any(entry.scheme == "digest" and entry.id.endswith(":x") for entry in above):
         raise NoAuth(  # the copy would lock those users out
             f"the access control list of {shown_path(parent)} cannot be inherited: the service "
@@ -191,7 +207,7 @@ def acl_for_contenders(entries: Sequence[AclEntry]) -> list[AclEntry]:
     If the service hides such an identity's digest, the caller's own identities take its place.
     """
     found: list[AclEntry] = []
-    for entry in entries:
+    for entry in without_loan(entries):
         may_contend = entry.permissions & Permission.CREATE
         if entry.scheme == "digest" and entry.id.endswith(":x"):
             found += CREATOR_ACL if may_contend else ()

@@ -1,33 +1,37 @@
 """Builds an object from the state that a backup had; ``wire.IMPORT`` carries it.
 
 Invariant: any client may have written that state, so it is decoded as warily as the data of a
-setData, and only a runner does work that the size of the request does not bound.
+setData, and a node runs methods for no more steps than one command may take.
 """
 
 from __future__ import annotations
 
 import zlib
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec import msgpack
 
 from quorate.objects.declare import FIRST_BEHAVIOUR
-from quorate.objects.instance import CONVERSION_STEPS, Instance
+from quorate.objects.instance import Instance
 from quorate.objects.level1.instance import Level1Instance
+from quorate.objects.metering import STEPS_MAX
 from quorate.objects.running import Unusable
 from quorate.objects.shipped_leases import above_zxid
 from quorate.objects.wire import (
-    BASE_BYTES_MAX,
     IMPORT,
     IMPORT_HEAD,
     RESULT,
+    STATE_BYTES_MAX,
     pack_call,
     unpack_call,
 )
 
 if TYPE_CHECKING:
     from quorate.objects.active import ActiveClass
+
+_SLACK_DIVISOR: Final = 16
+"""A state may exceed its request by only this part: the cap on data goes by sizes of requests."""
 
 
 class Saved(NamedTuple):
@@ -43,21 +47,26 @@ class Saved(NamedTuple):
 
 
 def encode_import(saved: Saved, time_ms: int, mzxid: int, size_max: int) -> bytes:
-    """What the request asks. It is compressed if it would be longer than ``size_max``."""
+    """What the request asks. Compression lets a state fit that is just over ``size_max``."""
     body = msgpack.encode(saved)
     is_long = len(IMPORT) + IMPORT_HEAD.size + len(body) > size_max
     head = IMPORT_HEAD.pack(mzxid, time_ms, is_long)
-    return IMPORT + head + (zlib.compress(body) if is_long else body)
+    if is_long:
+        body = zlib.compress(body).ljust(len(body) * _SLACK_DIVISOR // (_SLACK_DIVISOR + 1) + 1)
+    return IMPORT + head + body
 
 
 def imported(active: ActiveClass, path: bytes, asked: bytes, call: bytes, zxid: int) -> Instance:
-    """The object in the form of the active code. Raises any exception if the state does not fit."""
+    """The object in the form of the active code. Raises any exception if the state does not fit.
+
+    Its ``creation_steps`` are those of the whole import.
+    """
     _, time_ms, is_compressed = IMPORT_HEAD.unpack_from(asked, len(IMPORT))
     body = asked[len(IMPORT) + IMPORT_HEAD.size :]
     if is_compressed:
         if not active.is_in_runner:
             raise Unusable("the state is larger than a request; raise request_max")
-        body = zlib.decompressobj().decompress(body, BASE_BYTES_MAX)
+        body = zlib.decompressobj().decompress(body, len(body) + len(body) // _SLACK_DIVISOR)
     saved = msgpack.decode(body, type=Saved)
     call = pack_call(b"", time_ms, *unpack_call(call)[2:])
     if saved.shape:
@@ -68,6 +77,8 @@ def imported(active: ActiveClass, path: bytes, asked: bytes, call: bytes, zxid: 
     else:
         instance = _of_level_1(active, path, saved, call)
     raised: Instance = above_zxid(instance, zxid, call)
+    if raised is not instance:
+        raised.creation_steps += instance.creation_steps
     return raised
 
 
@@ -78,8 +89,12 @@ def _of_level_1(active: ActiveClass, path: bytes, saved: Saved, call: bytes) -> 
     it: Any = (Level1Instance if is_first else Instance).of_data(active, path, saved.base, call)
     steps = 0
     for each in saved.calls:
-        if steps > CONVERSION_STEPS or it.command(each)[:1] != RESULT:
-            raise Unusable("the commands since its last save cannot be repeated")
+        if steps > STEPS_MAX or it.command(each, STATE_BYTES_MAX, steps)[:1] != RESULT:
+            raise Unusable(
+                "the commands since its last save cannot be repeated; restore the backup into a "
+                "spare cluster, and import from a backup of that"
+            )
         steps += 0 if active.is_in_runner else it.steps
     new: Instance = it.converted(active)
+    new.creation_steps += steps
     return new

@@ -24,6 +24,8 @@ RETRY_MS: Final = 500
 """How often a parked command finds out whether the wait is over."""
 
 _PACKAGE: Final = "quorate.objects.shipped."
+_BLOCKING: Final = "quorate.objects.blocking"
+_WITH_LEASES: Final = ("PriorityLock", "Queue", "Semaphore")
 _NONE: Final = RESULT + b"\xc0"  # in msgpack
 
 _WITHHELD: Final = MappingProxyType(
@@ -50,7 +52,7 @@ def withheld_answer(instance: Any, call: bytes) -> bytes:
     method = call[CALL_HEAD.size :].partition(b" ")[0]
     name = _shipped_class(instance)
     answer = _WITHHELD.get((name, method), b"")
-    if not answer and name in ("PriorityLock", "Queue", "Semaphore"):
+    if not answer and name in _WITH_LEASES:
         own = getattr(instance.active.code().cls, method.decode(errors="replace"), None)
         if callable(own) and not (getattr(own, "__module__", "") or "").startswith(_PACKAGE):
             answer = PARKED  # a subclass's own command may grant a lease
@@ -90,6 +92,15 @@ def _raise_counters(name: str, zxid: int, it: Any) -> None:
             left = job.attempts_max - job.attempt
             job.attempt += left
             job.attempts_max += left
+
+
+def class_with_holders(cls: type) -> str:
+    """The lock, semaphore, barrier or queue of quorate's that a class is or inherits from."""
+    for base in reversed(cls.__mro__):
+        module, name = base.__module__, base.__name__
+        if module.startswith(_BLOCKING) or (module.startswith(_PACKAGE) and name in _WITH_LEASES):
+            return name
+    return ""
 
 
 def _shipped_class(instance: Any) -> str:

@@ -46,7 +46,12 @@ IMPORT: Final = b".import "
 IMPORT_HEAD: Final = Struct(">qq?")
 """The mzxid of the object to replace, or 0 to create one; its time; whether zlib has packed it."""
 SAVED: Final = b".saved"
-"""A pseudo-query of level 3, without a class: the object's saved state; empty if there is none."""
+"""A pseudo-query of level 3. Without a class: ``SAVED_HEAD`` and the object's saved state, if any.
+
+With a class: the name of the class with holders that it is or inherits from, if any.
+"""
+SAVED_HEAD: Final = Struct(">qI")
+"""The shape and the declared version of the code that has saved a state."""
 
 RECORD_MARK: Final = b"\xff\xff\xff\xff\0\0\0\0"
 """The prefix that distinguishes an object serialized at feature level 2 from one of level 1."""

@@ -67,7 +67,7 @@ LEVEL_WITH_RUNNERS: Final = 3
 """From this level on, users' classes run in runners, and the log has the effects of their calls."""
 
 LEVEL_WITH_IMPORTS: Final = 3
-"""From this level on, an object may get the state that a backup had (``object_imports.py``)."""
+"""From this level on, an object may get the state that a backup had, and a setACL name a czxid."""
 
 LEVEL_WITH_BUSY_MOVES: Final = 3
 """From this level on, a move or spread begins although transactions keep its path locked."""

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass, stored_type
 from quorate.objects.running import Unusable
+from quorate.objects.shipped_leases import class_with_holders
 from quorate.objects.throttle import FREE_STEPS
 from quorate.objects.wire import (
     CALL_HEAD,
@@ -26,6 +27,7 @@ from quorate.objects.wire import (
     RESTING,
     RESULT,
     SAVED,
+    SAVED_HEAD,
     STATE_BYTES_MAX,
     UNSURE,
     WITHDRAW,
@@ -170,23 +172,27 @@ def _call(
 def _import(
     state: State, txn: Transaction, path: bytes, name: bytes, acl: bytes, asked: bytes
 ) -> bytes:
-    """Unlike a command, this is never put off."""
+    """Unlike a command, this is never put off: after ``RESTING`` the client sends a new one."""
     znode, active = state.znodes.get(path), state.classes.get(name)
     if active is None or not active.lineage or path in state.frozen:
         return failed("the class is not active, or the object is being repaired; try again")
+    parent: Znode | None = None
     if znode is None:
         try:
             parent = _parent_of_new(state, txn, path)
         finally:
             txn.is_put_off = False
-        new = object_imports.decoded(state, txn, path, active, asked)
-        object_imports.create(state, txn, path, new, _acl(state, txn, acl), parent)
     elif isinstance(znode, ObjectZnode) and znode.instance.name == name:
         require(znode.acl, WRITE, txn.session)
-        new = object_imports.decoded(state, txn, path, active, asked)
-        object_imports.replace(state, txn, path, new)
     else:
         raise Refused(ErrorCode.NODE_EXISTS)
+    if answer := object_imports.refusal(state, path, active):
+        return answer
+    new = object_imports.decoded(state, txn, path, active, asked)
+    if parent is None:
+        object_imports.replace(state, txn, path, new)
+    else:
+        object_imports.create(state, txn, path, new, _acl(state, txn, acl), parent)
     return RESULT
 
 
@@ -314,6 +320,8 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
     if asked == DESCRIBE:
         methods = active.kind.interface.methods
         return RESULT + " ".join([key for key in methods if methods[key].is_query]).encode()
+    if asked == SAVED and state.level >= LEVEL_WITH_IMPORTS:
+        return RESULT + class_with_holders(active.kind.cls).encode()
     if znode is None:
         if not is_valid_path(path):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -342,9 +350,12 @@ def _describe(state: State, session: Session, znode: Stored | None, asked: bytes
     if not isinstance(znode, ObjectZnode):
         return RESULT if asked == SAVED else failed("not an object")
     require(znode.acl, READ, session)
-    found: bytes = znode.instance.name
+    it = znode.instance
+    found: bytes = it.name
     if asked == SAVED:
-        found = znode.instance.base() if znode.instance.is_audited else b""
+        if not it.is_audited:
+            return RESULT
+        found = SAVED_HEAD.pack(it.history.shape, it.history.version) + it.base()
         state.work.left -= len(found)
     return RESULT + found
 

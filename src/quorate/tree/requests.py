@@ -18,11 +18,11 @@ from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.extensions import COUNTER_MODE
+from quorate.protocol.extensions import COUNTER_MODE, is_own_session
 from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
-from quorate.replication.log_state import LEVEL_WITH_GROUPS
+from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_IMPORTS
 from quorate.tree import access_requests, cuts, feeds, merging, object_calls, objects, parked_calls
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, InternedAcls, read_acl
 from quorate.tree.group import commit
@@ -152,13 +152,15 @@ def apply_delete(
 def apply_set_acl(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
-    """``path, acl, version -> Stat``."""
+    """``path, acl, version -> Stat``. quorate's client may append the czxid that it expects."""
     reader = Reader(frames, at + 12, stop)
     try:
         path, acl, version = reader.string(), read_acl(reader), reader.int32()
     except RemoteProtocolError:
         raise _malformed() from None
-    znode = set_acl(state, txn, path, acl, version)
+    has_czxid = stop - reader.at == 8 and state.level >= LEVEL_WITH_IMPORTS
+    czxid = reader.int64() if has_czxid and is_own_session(txn.session.password) else -1
+    znode = set_acl(state, txn, path, acl, version, czxid=czxid)
     return encode_stat_reply(xid, txn.zxid, znode) if with_reply else NO_REPLY
 
 

@@ -28,7 +28,7 @@ from quorate.errors import ClassMissing, InvariantBroken
 from quorate.objects.active import ActiveClass, stored_type
 from quorate.objects.host import Host
 from quorate.objects.throttle import Throttle
-from quorate.objects.wire import pack_call
+from quorate.objects.wire import IMPORT, pack_call
 from quorate.objects.work import set_key
 from quorate.protocol.access import Allowance, Policy, no_policy
 from quorate.protocol.zookeeper import ErrorCode
@@ -465,6 +465,8 @@ class State:
         active: ActiveClass = znode.instance.active
         offset_ms: int = znode.instance.clock_offset_ms if znode.instance.is_audited else 0
         if self.has_runner(active):
+            if data.startswith(IMPORT):  # the runner would take it for one
+                raise Refused(ErrorCode.BAD_ARGUMENTS)
             new = self.decoded_by_runner(path, active, data)
         else:
             call = pack_call(b"set ", self.time_ms + offset_ms, date_ms, self.zxid)

@@ -390,6 +390,7 @@ def set_acl(
     version: int,
     *,
     is_part: bool = False,
+    czxid: int = -1,
 ) -> Znode:
     """Replace a znode's ACL; ``version`` is compared with its ``aversion``. No watch fires.
 
@@ -408,7 +409,7 @@ def set_acl(
     if znode is None:
         raise Refused(ErrorCode.NO_NODE)
     require(znode.acl, ADMIN, session)
-    if version not in (-1, znode.aversion):
+    if version not in (-1, znode.aversion) or czxid not in (-1, znode.czxid):
         raise Refused(ErrorCode.BAD_VERSION)
     if state.policy_quotas is not None:
         state.policy_quotas.require(path, 0, acl_bytes(acl) - acl_bytes(znode.acl), ACL_RESERVE)

@@ -105,9 +105,7 @@ async def test_data_acls_and_kinds_come_back_and_work(cluster, client):
 
 
 def opens_the_parent(patches):
-    patches.put(
-        loans, "lent", lambda acl, needed, _: (*acl, loans.MARK, *OPEN_ACL) if needed else acl
-    )
+    patches.put(loans, "lent", lambda acl, needed, _: (*acl, *OPEN_ACL) if needed else acl)
 
 
 @catches(opens_the_parent)
@@ -210,11 +208,7 @@ def keeps_old_numbers(patches):
     patches.put(imported, "above_zxid", lambda instance, *_: instance)
 
 
-def overwrites_holders(patches):
-    patches.put(choices, "has_holders", lambda _: False)
-
-
-@catches(keeps_old_numbers, overwrites_holders)
+@catches(keeps_old_numbers)
 @in_virtual_time(objects=CLASSES)
 async def test_no_fence_goes_back_and_no_holder_is_overwritten(cluster, client):
     """The raised numbers do not count as a difference, and no lock delay comes back."""
@@ -369,8 +363,9 @@ def test_another_cluster_converts_an_object_or_says_why_it_cannot(target, remark
 
 @pytest.mark.parametrize("seed", range(3))
 @in_virtual_time(nodes=3, objects=CLASSES)
-async def test_a_malformed_state_stops_no_node(cluster, client, seed):
+async def test_a_malformed_state_stops_no_node(cluster, client, seed, monkeypatch):
     """What the nodes accept can be read, and they all agree on it."""
+    monkeypatch.setattr("quorate.tree.object_imports._FAILURE_STEPS", 0)  # so that each is decoded
     await client.object("/app/queue", Queue).put(b"job")
     await client.object("/app/shared", Awkward).share()
     rng, objects = random.Random(seed), [it.object for it in backup(cluster).items.values()]

@@ -2,7 +2,7 @@
 
 Invariants:
     * nothing that would run work again is copied, unless ``--path`` names it
-    * no hold is copied or overwritten
+    * no hold is overwritten, and one that would never end is copied only if ``--path`` names it
     * an actor keeps the answers that it has now, or a repeated call would run twice
 """
 
@@ -43,10 +43,11 @@ _SHIPPED: Final = {
     "Queue": {"jobs", "last_id", "data_bytes"},
     "Semaphore": {"ends_ms", "last_permit"},
 }
-_WITH_HOLDERS: Final = (
-    *("PriorityLock", "Queue", "Semaphore"),
-    *("Lock", "RLock", "Condition", "BoundedSemaphore"),
-)
+_HOLDS: Final = {  # of ``objects/blocking.py``: the field that shows a hold, and its value without
+    "Lock": ("owner", None),
+    "BoundedSemaphore": ("taken", 0),
+    "Barrier": ("arrived", 0),
+}
 
 
 class Object(NamedTuple):
@@ -65,6 +66,7 @@ class Item(NamedTuple):
         counter: the number of its next sequential child.
         is_parent_only: it is created if it is missing, and otherwise left as it is.
         has_children: some of them are copied.
+        is_named: ``--path`` names it.
     """
 
     path: str
@@ -75,16 +77,17 @@ class Item(NamedTuple):
     object: Object | None = None
     is_parent_only: bool = False
     has_children: bool = False
+    is_named: bool = False
 
 
 class Present(NamedTuple):
-    """The znode that the cluster has at an item's path; ``base`` is an object's saved state."""
+    """The znode that the cluster has at an item's path; ``saved`` is an object's state."""
 
     data: bytes
     stat: Stat
     acl: Entries
     class_name: str = ""
-    base: bytes = b""
+    saved: Saved | None = None
 
 
 class Plan(NamedTuple):
@@ -105,6 +108,11 @@ def ancestors_of(path: str) -> list[str]:
     while path := parent_of(path):
         found.append(path)
     return found
+
+
+def is_numbered(path: str) -> bool:
+    """Whether a sequential create could choose this name."""
+    return path[-10:].isdigit()
 
 
 def _is_within(path: str, top: str) -> bool:
@@ -131,7 +139,9 @@ def plan(items: Mapping[str, Item], top: str, root: str = "") -> Plan:
             skipped[path] = "the reminders of an actor; its state is copied"
             record.reminders = {}
             item = item._replace(data=actor_records.encode(record))
-        chosen[path] = item._replace(path=path, has_children=has_children)
+        chosen[path] = item._replace(
+            path=path, has_children=has_children, is_named=item.path == top
+        )
         _add_parents(chosen, known, path)
     levels: dict[tuple[bool, int], list[Item]] = {}
     for path, item in sorted(chosen.items()):
@@ -145,9 +155,11 @@ def _add_parents(chosen: dict[str, Item], known: Mapping[str, Item], path: str) 
     """One that the backup lacks gets the ACL of its child, and so is no more open than that."""
     while (above := parent_of(path)) and above not in chosen:
         parent = known.get(above) or Item(above, b"", chosen[path].acl)
-        is_numbered = len(path) > 10 and path[-10:].isdigit()
         chosen[above] = parent._replace(
-            path=above, counter=parent.counter * is_numbered, is_parent_only=True, has_children=True
+            path=above,
+            counter=parent.counter * is_numbered(path),
+            is_parent_only=True,
+            has_children=True,
         )
         path = above
 
@@ -166,6 +178,14 @@ def why_skipped(item: Item, top: str) -> str:
         has_jobs = it.saved.calls or msgpack.decode(it.saved.base)["jobs"]
         return "a queue with jobs" if has_jobs else ""
     return "" if parent == top else _WORK.get(folder, "")
+
+
+def is_held(it: Object, class_with_holders: str) -> bool:
+    """Whether it may have a hold without a lease, which nobody would release any more."""
+    if class_with_holders not in _HOLDS:
+        return False
+    name, free = _HOLDS[class_with_holders]
+    return bool(it.saved.calls) or msgpack.decode(it.saved.base).get(name, free) != free
 
 
 def _is_passing(item: Item, parent: str, name: str) -> bool:
@@ -214,12 +234,6 @@ def _is_class(item: Item, present: Present) -> bool:
     return bool(_CLASS.search(item.path)) and present.data[:5].isdigit()
 
 
-def has_holders(item: Item) -> bool:
-    """Whether an older state could give a lock or a lease to a second holder."""
-    it = item.object
-    return it is not None and (_shipped_class(it) or it.class_name) in _WITH_HOLDERS
-
-
 def new_data(item: Item, present: Present) -> bytes:
     """The data that a plain znode should have; bookkeeping of nodes and workers stays."""
     is_usage = item.path.endswith("/zookeeper_stats") and _is_within(item.path, _QUOTAS)
@@ -244,19 +258,24 @@ def differences(item: Item, present: Present) -> list[str]:
 
 
 def _is_same_state(it: Object, present: Present) -> bool:
-    """The numbers that an import raises do not count."""
-    saved, name = it.saved, _shipped_class(it)
-    if saved.calls:
+    """The numbers that an import raises may be higher now, but not lower."""
+    saved, name, own = it.saved, _shipped_class(it), present.saved
+    # Other code may mean something else by the same bytes.
+    if saved.calls or (own and (saved.version != own.version or saved.shape not in (0, own.shape))):
         return False
-    if saved.shape and present.base and not name:
-        return saved.base == present.base
+    if saved.shape and own and not name:
+        return saved.base == own.base
     then = plain(saved.base) if saved.shape else saved.base
-    now = plain(present.base) if saved.shape and present.base else present.data
-    return then == now or (bool(name and now) and _content(name, then) == _content(name, now))
+    now = plain(own.base) if saved.shape and own else present.data
+    if then == now or not (name and now):
+        return then == now
+    old, new = msgpack.decode(then), msgpack.decode(now)
+    is_behind = any(new.get(each, 0) < old[each] for each in COUNTERS[name])
+    return not is_behind and _content(name, old) == _content(name, new)
 
 
-def _content(name: str, data: bytes) -> dict[str, Any]:
-    fields = {key: it for key, it in msgpack.decode(data).items() if key not in COUNTERS[name]}
+def _content(name: str, state: dict[str, Any]) -> dict[str, Any]:
+    fields = {key: it for key, it in state.items() if key not in COUNTERS[name]}
     for job in fields.get("jobs", {}).values() if name == "Queue" else ():
         job["attempts_max"] -= job.pop("attempt")
     return fields

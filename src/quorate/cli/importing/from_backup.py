@@ -13,7 +13,15 @@ import click
 from quorate.cli.importing import choices
 from quorate.cli.importing.copier import first_error
 from quorate.cli.importing.subtree import Subtree, read_subtree
-from quorate.cli.importing.writer import CREATED, DIFFERENT, EQUAL, FAILED, OVERWRITTEN, Writer
+from quorate.cli.importing.writer import (
+    CREATED,
+    DIFFERENT,
+    EQUAL,
+    FAILED,
+    OVERWRITTEN,
+    SKIPPED,
+    Writer,
+)
 from quorate.cli.live import bar
 from quorate.cli.options import print_json
 from quorate.cli.progress import Progress
@@ -23,8 +31,7 @@ from quorate.client.errors import shown_path
 from quorate.errors import Refused, UsageError
 from quorate.printable import printable
 
-_SKIPPED = "skipped"
-_OUTCOMES = (CREATED, OVERWRITTEN, EQUAL, DIFFERENT, FAILED, _SKIPPED, choices.EPHEMERAL)
+_OUTCOMES = (CREATED, OVERWRITTEN, EQUAL, DIFFERENT, FAILED, SKIPPED, choices.EPHEMERAL)
 
 
 def run(
@@ -55,12 +62,8 @@ def run(
                 progress.say("the import has stopped midway; the same command continues it")
             raise first_error(error) from None
         finally:
-            if writer.lent:
-                example = shown_path(min(writer.lent))
-                progress.say(
-                    f"warning: {len(writer.lent):,} znodes, such as {example}, "
-                    "give the importer all permissions until an import has copied their children"
-                )
+            for warning in _warnings(writer):
+                progress.say(f"warning: {warning}")
     report = _report(writer, subtree, top)
     if as_json:
         print_json(report)
@@ -88,17 +91,33 @@ async def _write(writer: Writer, top: str) -> None:
         await writer.run()
 
 
+def _warnings(writer: Writer) -> list[str]:
+    found = (
+        (
+            writer.lent,
+            "give the importer all permissions until an import has copied their children",
+        ),
+        (
+            writer.unsure,
+            "count as equal, but without ADMIN their ACLs' passwords were not compared",
+        ),
+    )
+    return [
+        f"{len(it):,} znodes, such as {shown_path(min(it))}, {text}" for it, text in found if it
+    ]
+
+
 def _report(writer: Writer, subtree: Subtree, top: str) -> dict[str, Any]:
     rows = [(path, *result) for path, result in writer.results.items()]
     for path, reason in writer.plan.skipped.items():
-        rows.append((path, reason if reason == choices.EPHEMERAL else _SKIPPED, reason))
+        rows.append((path, reason if reason == choices.EPHEMERAL else SKIPPED, reason))
     counts = Counter(outcome for _, outcome, _ in rows)
     return {
         "path": top,
         "dry_run": writer.is_dry,
         **{outcome: counts[outcome] for outcome in _OUTCOMES},
         "lacks": subtree.lacks,
-        "warnings": subtree.warnings,
+        "warnings": subtree.warnings + _warnings(writer),
         "znodes": [
             {"path": path, "outcome": outcome, "remark": remark}
             for path, outcome, remark in sorted(rows)
@@ -116,8 +135,8 @@ def _print(report: dict[str, Any]) -> None:
     counts = ", ".join(f"{report[each]:,} {each}" for each in _OUTCOMES if report[each])
     ending = "; this dry run has changed nothing" * report["dry_run"]
     click.echo(f"{shown_path(report['path'])}: {counts}{ending}")
-    if report[_SKIPPED]:
-        click.echo("What was skipped could repeat work. To copy it, name it with --path.")
+    if report[SKIPPED]:
+        click.echo("What was skipped could repeat or block work. To copy it, name it with --path.")
 
 
 def _remedies(report: dict[str, Any], subtree: Subtree, *, overwrites: bool) -> list[str]:

@@ -1,8 +1,9 @@
 """The rights that an import lends itself, on a znode whose ACL would keep it from going on. Pure.
 
-    the backup's entries | MARK | all permissions for the importer
+    the backup's entries | LOAN_BEGIN | all permissions for the importer | LOAN_END
 
-The mark grants nothing. It lets a later run tell a loan from somebody's change, and end it.
+The marks grant nothing. They let a later run end the loan, and keep it from being inherited.
+Anybody can write them, so they never make an ACL fit for the backup's data.
 
 Invariant: a loan lets nobody read but those whom the backup's ACL lets, and the importer's login.
 """
@@ -13,12 +14,13 @@ from collections.abc import Sequence
 from typing import Final, TypeAlias
 
 from quorate.client import AclEntry, NoAuth, Permission
+from quorate.client.values import LOAN_BEGIN, LOAN_END, without_loan
 from quorate.tree.acl import is_named
 
 Entries: TypeAlias = tuple[AclEntry, ...]
 
-MARK: Final = AclEntry(Permission(0), "digest", "quorate-import:x")
 _WORLD: Final = ("world", "anyone")
+_READING: Final = Permission.READ | Permission.ADMIN  # with ADMIN, a client can give itself READ
 
 
 def lent(acl: Entries, needed: int, identities: Sequence[tuple[str, str]]) -> Entries:
@@ -36,9 +38,9 @@ def lent(acl: Entries, needed: int, identities: Sequence[tuple[str, str]]) -> En
     if not needed or "super" in mine:
         return acl
     if mine.keys() & {"digest", "sasl", "x509"}:
-        return (*acl, MARK, AclEntry(Permission.ALL, "auth", ""))
+        return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, "auth", ""), LOAN_END)
     if "ip" in mine and _WORLD in _readers(acl):
-        return (*acl, MARK, AclEntry(Permission.ALL, "ip", mine["ip"]))
+        return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, "ip", mine["ip"]), LOAN_END)
     raise NoAuth("its ACL would shut this client out; log in with --auth")
 
 
@@ -48,9 +50,15 @@ def is_same_acl(wanted: Entries, shown: Entries) -> bool:
     return shown == wanted or shown == tuple(map(_without_hash, wanted))
 
 
-def without_loan(acl: Entries) -> Entries:
-    """The entries before the mark."""
-    return acl[: acl.index(MARK, 1)] if MARK in acl[1:] else acl
+def has_loan(acl: Entries) -> bool:
+    """Whether an import has yet to remove entries."""
+    return without_loan(acl) != acl
+
+
+def has_hidden_digests(shown: Entries) -> bool:
+    """Whether the cluster has left out hashes, as it does for a client without ADMIN."""
+    entries = [it for it in without_loan(shown) if it.scheme == "digest" and it.permissions]
+    return bool(entries) and all(it == _without_hash(it) for it in entries)
 
 
 def hides_more(acl: Entries, other: Entries) -> bool:
@@ -58,8 +66,16 @@ def hides_more(acl: Entries, other: Entries) -> bool:
     return _WORLD not in _readers(acl) and not _readers(other) <= _readers(acl)
 
 
+def narrowed(acl: Entries, other: Entries) -> Entries:
+    """This ACL without the readers whom ``other`` lacks."""
+    return tuple(
+        it._replace(permissions=it.permissions & ~_READING) if hides_more(other, (it,)) else it
+        for it in acl
+    )
+
+
 def _readers(acl: Entries) -> set[tuple[str, str]]:
-    return {(each.scheme, each.id) for each in acl if each.permissions & Permission.READ}
+    return {(each.scheme, each.id) for each in acl if each.permissions & _READING}
 
 
 def _without_hash(entry: AclEntry) -> AclEntry:

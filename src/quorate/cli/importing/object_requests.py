@@ -2,21 +2,31 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
+from functools import partial
 
 from quorate.cli.importing.choices import Object
 from quorate.cli.importing.loans import Entries
 from quorate.client import Client, InvalidAcl, Unsupported
 from quorate.client.core import calls
+from quorate.client.core.put_off import PAUSE_MAX_MS, PAUSE_MIN_MS
 from quorate.client.core.requests import Request, encode_acl
 from quorate.errors import CallFailed, UsageError
-from quorate.objects.imported import encode_import
-from quorate.objects.wire import DESCRIBE, RESULT, SAVED
+from quorate.objects.imported import Saved, encode_import
+from quorate.objects.wire import RESTING, RESULT, SAVED, SAVED_HEAD
 from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX
 
 
-async def saved_state(client: Client, path: str) -> bytes | None:
-    """The state of the object at a path, if there is one; None below feature level 3."""
+async def saved_state(client: Client, path: str) -> Saved | None:
+    """The state of the object at a path; None without one, and below feature level 3."""
+    if not (found := await _ask_saved(client, path)):
+        return None
+    shape, version = SAVED_HEAD.unpack_from(found)
+    return Saved(shape, version, found[SAVED_HEAD.size :], [])
+
+
+async def _ask_saved(client: Client, path: str) -> bytes | None:
     if not client._engine.core.is_foreign:  # noqa: SLF001 - ZooKeeper would close the connection
         with suppress(Unsupported):
             answer = await _send(client, calls.query(path.encode(), path, b"", SAVED))
@@ -24,29 +34,46 @@ async def saved_state(client: Client, path: str) -> bytes | None:
     return None
 
 
-async def require_class(client: Client, path: str, it: Object) -> None:
-    """Raise ``Refused`` unless the owner of the path can import an object of this class."""
-    if await saved_state(client, path) is None:
-        raise Unsupported("objects need quorate at feature level 3; see `quorate status`", path)
+async def require_level_3(client: Client, path: str, what: str) -> None:
+    """Raise ``Unsupported`` unless the owner of the path is at that feature level."""
+    if await _ask_saved(client, path) is None:
+        raise Unsupported(f"{what} needs quorate at feature level 3; see `quorate status`", path)
+
+
+async def require_class(client: Client, path: str, it: Object) -> str:
+    """Raise ``Refused`` unless the owner of the path can import an object of this class.
+
+    Returns:
+        The class with holders that it is or inherits from; else empty.
+    """
+    await require_level_3(client, path, "an object")
     name = it.class_name.encode()
-    answer = await _send(client, calls.query(path.encode(), path, name, DESCRIBE))
+    answer = await _send(client, calls.query(path.encode(), path, name, SAVED))
     if error := calls.lack_of_class(name, answer, calls.ACTIVATION_MS):
         raise error
+    return answer[1:].decode()
 
 
 async def import_object(
-    client: Client, path: str, it: Object, acl: Entries, mzxid: int = 0
+    client: Client, path: str, it: Object, acl: Entries, turn: asyncio.Lock, mzxid: int = 0
 ) -> None:
     """Create an object, or replace the state of the one with this ``mzxid``.
+
+    Throttled requests wait for their ``turn``, since each repetition takes room in the log.
 
     Raises:
         Refused, UsageError: nothing happened.
     """
-    request = calls.command(path.encode(), path, it.class_name.encode(), b"", 0, encode_acl(acl))
-    room = client.request_bytes_max - HEADS_BYTES_MAX - len(request.body)
-    request.body += encode_import(it.saved, it.time_ms, mzxid, room)
+    command = partial(calls.command, path.encode(), path, it.class_name.encode())
+    encoded, pause_ms = encode_acl(acl), PAUSE_MIN_MS
+    room = client.request_bytes_max - HEADS_BYTES_MAX - len(command(b"", 0, encoded).body)
+    asked = encode_import(it.saved, it.time_ms, mzxid, room)
     try:
-        answer = await _send(client, request)
+        if (answer := await _send(client, command(asked, 0, encoded))) == RESTING:
+            async with turn:
+                while (answer := await _send(client, command(asked, 0, encoded))) == RESTING:
+                    pause_ms = min(2 * pause_ms, PAUSE_MAX_MS)
+                    await asyncio.sleep(pause_ms / 1000)
     except UsageError as error:
         if isinstance(error, InvalidAcl) or "request_max" in str(error):
             raise

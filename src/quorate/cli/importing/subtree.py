@@ -14,11 +14,11 @@ from functools import lru_cache
 from pathlib import Path
 
 from quorate.cli.importing.choices import Item, Object, ancestors_of
-from quorate.cli.importing.loans import without_loan
 from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import with_data
 from quorate.client import AclEntry, Permission
 from quorate.client.errors import shown_path
+from quorate.client.values import without_loan
 from quorate.errors import BadInput, CorruptData, RemoteProtocolError
 from quorate.objects.imported import Saved
 from quorate.protocol.groups import TransactionId

@@ -20,12 +20,19 @@ from quorate.cli.importing.choices import Item, Plan, Present, parent_of
 from quorate.cli.importing.copier import concurrently
 from quorate.cli.importing.counters import raise_counter, read_counter
 from quorate.cli.importing.kinds import class_of
-from quorate.cli.importing.object_requests import import_object, require_class, saved_state
+from quorate.cli.importing.object_requests import (
+    import_object,
+    require_class,
+    require_level_3,
+    saved_state,
+)
 from quorate.client import BadVersion, Client, NoAuth, NodeExists, NoNode, Permission, Unsupported
 from quorate.client.core import requests
+from quorate.client.values import Stat, without_loan
 from quorate.errors import Refused, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import RECIPE_MODE
+from quorate.protocol.jute import LONG
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_OWNER, OpCode
 from quorate.tree.znode import RECIPE_OWNER, has_ttl
 
@@ -34,6 +41,7 @@ OVERWRITTEN: Final = "overwritten"
 EQUAL: Final = "equal"
 DIFFERENT: Final = "different"
 FAILED: Final = "failed"
+SKIPPED: Final = "skipped"
 
 _TRIES: Final = 4
 _BATCH_BYTES: Final = 4 << 20
@@ -57,6 +65,7 @@ class Writer:
         client: connected, and without a chroot.
         results: by path; none for a parent that was there.
         lent: the paths that still have a loan (``loans.py``).
+        unsure: the paths that are equal as far as the cluster shows their ACLs.
     """
 
     client: Client
@@ -66,9 +75,12 @@ class Writer:
     on_progress: Callable[[int, int], None] | None = None
     results: dict[str, Result] = field(default_factory=dict)
     lent: set[str] = field(default_factory=set)
+    unsure: set[str] = field(default_factory=set)
     _items: dict[str, Item] = field(default_factory=dict)
     _identities: list[tuple[str, str]] = field(default_factory=list)
     _placed: set[str] = field(default_factory=set)  # their children can follow
+    _uncounted: set[str] = field(default_factory=set)  # their counters may be too low
+    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def run(self) -> None:
         """Copy all that the cluster takes; raises ``QuorateError`` if that stops answering."""
@@ -119,12 +131,18 @@ class Writer:
 
     async def _create(self, item: Item) -> None:
         path, acl = item.path, self._acl_for(item)
+        if parent_of(path) in self._uncounted and choices.is_numbered(path):
+            raise NoAuth("its parent's sequence counter must be raised; that needs ADMIN there")
         if item.object is not None:
-            await require_class(self.client, path, item.object)
+            kind = await require_class(self.client, path, item.object)
+            if choices.is_held(item.object, kind) and not item.is_named:
+                self._placed.add(path)
+                self.results[path] = Result(SKIPPED, "it was held, and would stay so")
+                return
         if self.is_dry:
             pass
         elif item.object is not None:
-            await import_object(self.client, path, item.object, acl)
+            await import_object(self.client, path, item.object, acl, self._turn)
         else:
             await self._create_plain(item, acl)
         self._placed.add(path)
@@ -147,14 +165,14 @@ class Writer:
     def _send(self, request: requests.Request[Any]) -> Awaitable[Any]:
         return self.client._call(request, None)  # noqa: SLF001
 
-    def _acl_for(self, item: Item, needed: int = 0) -> loans.Entries:
-        needed |= Permission.CREATE * item.has_children | Permission.ADMIN * bool(item.counter)
+    def _acl_for(self, item: Item) -> loans.Entries:
+        needed = Permission.CREATE * item.has_children | Permission.ADMIN * bool(item.counter)
         return loans.lent(item.acl, int(needed), self._identities)
 
     async def _raise_counter(self, item: Item) -> None:
-        if item.counter and not self.is_dry:
+        if item.counter:
             present = await read_counter(self.client, item.path)
-            if present < item.counter:
+            if present < item.counter and not self.is_dry:
                 await raise_counter(self.client, item.path, present, item.counter)
 
     # ---- a znode that exists ---------------------------------------------------------------------
@@ -164,13 +182,17 @@ class Writer:
         try:
             present = await self._read(path)
         except NoAuth:  # those below it have ACLs of their own
+            try:
+                await self._raise_counter(item)
+            except Refused:
+                self._uncounted.add(path)
             self._placed.add(path)
             if item.is_parent_only:
                 return
             raise
         if reason := choices.obstacle(item, present):
             raise Refused(reason)
-        if loans.MARK in present.acl and loans.is_same_acl(item.acl, present.acl):
+        if loans.has_loan(present.acl):
             self.lent.add(path)
         await self._raise_counter(item)
         if path in self._placed:  # a sibling has made their parent again
@@ -180,22 +202,24 @@ class Writer:
             self.results[path] = await self._resolve(item, present, parts)
         elif not item.is_parent_only:
             self.results[path] = Result(EQUAL)
+            if loans.has_hidden_digests(present.acl):
+                self.unsure.add(path)
 
     async def _read(self, path: str) -> Present:
         data, stat = znode = await self.client.get(path)
         acl = (await self.client.get_acl(path)).entries
         name = await class_of(self.client, path, znode)
-        base = await saved_state(self.client, path) if name else None
-        return Present(data, stat, acl, name, base or b"")
+        saved = await saved_state(self.client, path) if name else None
+        return Present(data, stat, acl, name, saved)
 
     async def _resolve(self, item: Item, present: Present, parts: list[str]) -> Result:
         remark = " and ".join(parts)
-        if "data" in parts and choices.has_holders(item):
-            return Result(DIFFERENT, f"{remark}; it may have holders, and is never overwritten")
+        if "data" in parts and (reason := await self._why_data_stays(item, present)):
+            return Result(DIFFERENT, f"{remark}; {reason}")
         if not self.overwrites:
             return Result(DIFFERENT, remark)
-        if item.object is not None and "data" in parts:
-            await require_class(self.client, item.path, item.object)
+        if "ACL" in parts:
+            await require_level_3(self.client, item.path, "replacing an ACL")
         try:
             if not self.is_dry:
                 await self._overwrite(item, present, parts)
@@ -203,24 +227,37 @@ class Writer:
             return Result(DIFFERENT, f"{remark}; somebody has changed it during the import")
         return Result(OVERWRITTEN, remark)
 
+    async def _why_data_stays(self, item: Item, present: Present) -> str:
+        if item.object is not None and await require_class(self.client, item.path, item.object):
+            return (
+                "it may have holders, and is never overwritten. If it was made anew, its numbers "
+                "may repeat: stop its users, delete it, and import it"
+            )
+        if loans.has_hidden_digests(present.acl) and loans.hides_more(item.acl, present.acl):
+            return "to see who could read the old data there, the importer needs ADMIN"
+        return ""
+
     async def _overwrite(self, item: Item, present: Present, parts: list[str]) -> None:
-        if parts == ["data", "ACL"] and loans.hides_more(item.acl, present.acl):
-            acl = self._acl_for(item, Permission.WRITE | Permission.ADMIN)
-            version = await self._set_acl(item, acl, present.stat.aversion)
+        path, stat = item.path, present.stat
+        if "data" in parts and loans.hides_more(item.acl, present.acl):
+            # While the data changes, only those may read who may read both values.
+            needed = Permission.READ | Permission.WRITE | Permission.ADMIN
+            acl = loans.lent(loans.narrowed(item.acl, present.acl), needed, self._identities)
+            stat = await self._set_acl(path, acl, stat)
             try:
                 await self._set_data(item, present)
             except (Refused, UsageError):  # the data that stays keeps its readers
-                await self._set_acl(item, present.acl, version)
+                await self._set_acl(path, present.acl, stat)
                 raise
-            return
-        if "data" in parts:
+        elif "data" in parts:
             await self._set_data(item, present)
         if "ACL" in parts:
-            await self._set_acl(item, self._acl_for(item), present.stat.aversion)
+            await self._set_acl(path, self._acl_for(item), stat)
 
     async def _set_data(self, item: Item, present: Present) -> None:
         if item.object is not None:
-            await import_object(self.client, item.path, item.object, item.acl, present.stat.mzxid)
+            mzxid = present.stat.mzxid
+            await import_object(self.client, item.path, item.object, item.acl, self._turn, mzxid)
             return
         data = choices.new_data(item, present)
         try:
@@ -228,16 +265,18 @@ class Writer:
         except Unsupported:  # below feature level 2
             await self.client.set(item.path, data, version=present.stat.version)
 
-    async def _set_acl(self, item: Item, acl: loans.Entries, version: int) -> int:
-        stat = await self.client.set_acl(item.path, acl, version=version)
-        (self.lent.add if loans.MARK in acl else self.lent.discard)(item.path)
-        return stat.aversion
+    async def _set_acl(self, path: str, acl: loans.Entries, seen: Stat) -> Stat:
+        request = requests.set_acl(path.encode(), path, acl, seen.aversion)
+        request.body += LONG.pack(seen.czxid)  # a later znode at the path repeats the versions
+        stat: Stat = await self._send(request)
+        (self.lent.add if loans.has_loan(acl) else self.lent.discard)(path)
+        return stat
 
     async def _end_loan(self, path: str) -> None:
         try:
             entries, stat = await self.client.get_acl(path)
-            if loans.MARK in entries:  # else somebody has set another ACL
-                await self.client.set_acl(path, loans.without_loan(entries), version=stat.aversion)
+            if loans.has_loan(entries):  # else somebody has set another ACL
+                await self._set_acl(path, without_loan(entries), stat)
         except NoNode:
             pass
         except Refused as error:

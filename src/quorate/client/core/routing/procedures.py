@@ -58,6 +58,17 @@ def _deletes_shared_path(shards: ShardMap, request: Request[Any]) -> bool:
     return shards.is_shared(messages.path_of(delete))
 
 
+def _without_czxid(body: bytes) -> bytes:
+    """A setACL as a part, which ends at its version. A znode that was made anew is not spread."""
+    reader = Reader(body)
+    reader.string()
+    for _ in range(reader.int32()):
+        reader.int32()
+        reader.buffer()
+        reader.buffer()
+    return body[: reader.at + INT.size]
+
+
 class Procedures:
     """Gives a router the procedure for each request that no single group can answer."""
 
@@ -172,7 +183,9 @@ class Procedures:
     def _set_acl(self, request: Request[Any]) -> Procedure[Stat]:
         """Set a spread path's ACL in all groups atomically; only its owner checks the version."""
         wire_path, blind = messages.path_of(request), messages.copy_of(request, None)
-        blind.body = request.body[:-4] + INT.pack(ANY_VERSION)
+        owners = messages.copy_of(request, None)
+        owners.body = _without_czxid(request.body)
+        blind.body = owners.body[:-4] + INT.pack(ANY_VERSION)
 
         def split() -> Procedure[list[Part]]:
             yield from ()
@@ -180,7 +193,7 @@ class Procedures:
                 raise UsageError("it is no longer spread")
             owner, groups = self._group_of(request), self._context.shards.groups
             others = [Part(group, blind) for group in groups if group != owner]
-            return [Part(owner, request, is_guard=True), *others]  # which makes it the home
+            return [Part(owner, owners, is_guard=True), *others]  # which makes it the home
 
         try:
             results = yield from self._committer.commit(request, split)
