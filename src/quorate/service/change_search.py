@@ -16,6 +16,7 @@ from quorate.service.audit_trail import AuditingTree
 from quorate.tree.acl import Acl, Identities
 from quorate.tree.group.ledger import Prepared
 from quorate.tree.paths import ROOT, parent_of
+from quorate.tree.state import State
 from quorate.tree.table import DEFAULT_PACKING
 from quorate.tree.watch_events import NullWatches
 
@@ -26,8 +27,11 @@ LARGEST: Final = 10
 """So many series of each kind are kept: routine changes must not hide a large delete."""
 
 DELETED: Final = "deleted"
+CREATED: Final = "created"
+HARMFUL: Final = (DELETED, "changed", "acl")
+"""The kinds that an import from a backup undoes."""
 _KINDS: Final = {
-    int(EventType.CREATED): "created",
+    int(EventType.CREATED): CREATED,
     int(EventType.DELETED): DELETED,
     int(EventType.DATA_CHANGED): "changed",
 }
@@ -40,6 +44,7 @@ class Series:
         number: rises with the order in which they began.
         path: the lowest one that has them all at or below it.
         session_id: 0 if the cluster made them.
+        has_top: the last of them was of the searched path itself.
     """
 
     def __init__(
@@ -51,6 +56,7 @@ class Series:
         self.session_id = session_id
         self.identities = identities
         self.count = self.first_index = self.last_index = self.first_ms = self.last_ms = 0
+        self.has_top = False
 
 
 class Findings:
@@ -90,6 +96,7 @@ class Findings:
             while not is_within(path, series.path):
                 series.path = parent_of(series.path)
             if path == self.top:  # so a search for one znode lists each of its changes
+                series.has_top = True
                 self._end(series)
             else:
                 self._open[kind, session_id] = series
@@ -107,6 +114,23 @@ class Findings:
         if len(kept) > NEWEST + LARGEST:
             kept.sort(key=_number)
             kept.remove(min(kept[:-NEWEST], key=_count))
+
+
+def evident_mistake(found: list[Series]) -> Series | None:
+    """The series to undo, if only one can be meant. A wrong guess would bring back stale data.
+
+    That is the only harmful one, or a delete of the searched path after all the others. One that
+    overlaps with other work may have begun as routine.
+    """
+    harmful = [each for each in found if each.kind in HARMFUL]
+    if not harmful:
+        return None
+    last = harmful[-1]
+    for each in found:
+        overlaps = each.first_index <= last.last_index and each.last_index >= last.first_index
+        if each is not last and overlaps and (each.kind == CREATED or each.kind in HARMFUL):
+            return None
+    return last if len(harmful) == 1 or (last.kind == DELETED and last.has_top) else None
 
 
 def _number(series: Series) -> int:
@@ -127,6 +151,15 @@ class _AllEvents(NullWatches):
         self.findings = findings
         self.author: tuple[int, Identities] = (0, ())
         self.cause = ""
+        self._state: State | None = None
+        self._owners: dict[bytes, int] = {}  # of ephemeral znodes, which are gone at their events
+
+    def follow(self, state: State) -> None:
+        """Begin with this state, once its base is loaded."""
+        if state is not self._state:
+            self._state = state
+            sessions = state.sessions.values()
+            self._owners = {path: it.session_id for it in sessions for path in it.ephemerals}
 
     def fire(
         self,
@@ -137,8 +170,14 @@ class _AllEvents(NullWatches):
         acl: Acl,  # noqa: ARG002 - likewise
     ) -> None:
         if event_type in _KINDS:
-            kind = self.cause or _KINDS[event_type]
-            self.findings.add(kind, path, self.author[0], self.author[1])
+            kind = _KINDS[event_type]
+            if kind == CREATED and self._state is not None:
+                znode = self._state.znodes.shown(path)
+                if znode is not None and znode.ephemeral_owner > 0:
+                    self._owners[path] = znode.ephemeral_owner
+            elif kind == DELETED and self._owners.pop(path, -1) == self.author[0]:
+                kind = "released"
+            self.findings.add(self.cause or kind, path, self.author[0], self.author[1])
 
 
 class SearchedTree(AuditingTree):
@@ -191,6 +230,7 @@ class SearchedTree(AuditingTree):
         session = self.sessions.get(session_id)
         self._events.author = (session_id, () if session is None else session.identities)
         self._events.cause = cause
+        self._events.follow(self.state)
 
     def _finished_by(self, body: bytes) -> Prepared | None:
         prepared = super()._finished_by(body)

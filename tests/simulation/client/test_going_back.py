@@ -120,7 +120,8 @@ def test_a_date_is_local_unless_it_has_a_zone(accident, site):
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("TZ", "EAST-5")
             time.tzset()
-            for number, until in enumerate([date, east, east.replace(tzinfo=None)]):
+            named = f"{date.replace(tzinfo=None)} UTC"
+            for number, until in enumerate([date, east, east.replace(tzinfo=None), named]):
                 assert rewind(until, to=site / str(number))["index"] == accident.delete["until"]
     finally:
         time.tzset()
@@ -184,6 +185,7 @@ def test_a_gap_is_named_with_its_file(accident, site, offset, cause):
     assert not list(site.glob("*new*"))
     done = invoke("log", "find", "data", "/", "--backup", "old")
     assert (done.exit_code, file.name in done.stderr, " changed " in done.stdout) == (1, True, True)
+    assert "--until N " in done.stdout
     assert file.name in invoke("log", "find", "data", "/").stderr
 
 
@@ -271,6 +273,30 @@ async def test_each_group_shows_its_part_of_a_transaction(cluster, client, tmp_p
         assert (delete["path"], delete["count"]) == (f"/{group}/x", 1)
         assert "digest:ann" in delete["identities"]
     assert found[-1]["change"] == "moved"
+
+
+@in_virtual_time()
+async def test_the_advice_names_an_entry_only_if_one_row_can_be_meant(cluster, client, tmp_path):
+    """Released locks are no deletes, and neither an old delete nor routine work is guessed at."""
+    for path in ("/locks/db", "/set/db", "/set/old", "/queue/db", "/new/db"):
+        await client.create(path, make_parents=True)
+    await client.delete("/set/old")
+    await client.set("/set/db", b"bad")
+    for _ in range(5):
+        await client.delete(await client.create("/queue/job"))
+        async with client.lock("/locks/lock"):
+            await client.set("/locks/db", b"good")
+    await client.sync("/")
+    zxid = cluster.tree().zxid
+    for path in ("/locks", "/queue"):
+        await client.delete(path, recursive=True)
+    data = await copy_of(cluster.leader(), tmp_path / "data")
+    before = answer("log", "find", data, "/locks")["changes"][-1]["until"]
+    assert rewind(before, "", log=data, to=tmp_path / "new")["zxid"] == zxid
+    assert changes(data, "/locks")[-2][:2] == ("released", 5)
+    for path, until in (("/locks/", before), ("/set", "N"), ("/queue", "N")):
+        assert f"--until {until} --to" in invoke("log", "find", data, path).stdout
+    assert "rewind" not in invoke("log", "find", data, "/new").stdout
 
 
 def test_routine_deletes_do_not_hide_a_large_one():

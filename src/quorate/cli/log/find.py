@@ -15,7 +15,14 @@ from quorate.errors import UsageError
 from quorate.printable import printable
 from quorate.recording.rewind import Base, Rewind, Until
 from quorate.service.audit_trail import describe_identities
-from quorate.service.change_search import DELETED, Findings, SearchedTree, Series
+from quorate.service.change_search import (
+    DELETED,
+    HARMFUL,
+    Findings,
+    SearchedTree,
+    Series,
+    evident_mistake,
+)
 from quorate.tree.paths import is_valid_path
 
 _HEADINGS = ("date", "entries", "change", "count", "path", "session", "identities", "--until")
@@ -51,6 +58,7 @@ def command(
 
     The node may be running. Takes as much memory as a node. Exits with 1 if the log has a gap.
     """
+    path = path.removesuffix("/") or path
     top = path.encode(errors="surrogateescape")
     if not is_valid_path(top):
         raise UsageError(f"{path!r} is not the path of a znode, such as /config")
@@ -75,7 +83,9 @@ def command(
             )
         if found:
             print_table(_HEADINGS, map(_cells, rows), right=("count", "--until"))
-            _advise(past, found, omitted, objects, skip_calls)
+            if omitted:
+                click.echo(f"{omitted:,} earlier rows are left out; pass --until or a longer path.")
+            _advise(past, found, objects, skip_calls, has_gaps=bool(search.gaps))
         else:
             click.echo(f"None of them changed {printable(path)} or anything below it.")
     raise SystemExit(1 if search.gaps else 0)
@@ -106,7 +116,10 @@ class _Search:
             )
         first = self.ranges[0]["first_index"]
         if backup is None and first > 1 and (gap := history.gap_after(0)):
-            past.warn(gap)
+            past.warn(
+                f"{gap}; to search those, use another node's directory or, after a restore or a "
+                "recovery, one of the old cluster"
+            )
         if backup is None and history.first < first:
             past.warn(f"to search the entries {history.first} to {first - 1}, pass a --backup")
 
@@ -121,8 +134,11 @@ class _Search:
                 _range(base.meta.index + 1, rewind.index, base.date_ms, rewind.date_ms)
             )
         group = rewind.tree.state.group
-        if group is not None and not group.owns(findings.top):
-            past.warn(f"this is the log of group {group.number}, and another group owns the path")
+        if group is not None and {*group.shards.groups_within(findings.top)} != {group.number}:
+            past.warn(
+                f"this log shows only what group {group.number} owned at each time; another group "
+                "owns some or all of the path now, so search its log too"
+            )
         return rewind.has_arrived
 
 
@@ -155,16 +171,25 @@ def _cells(row: dict[str, Any]) -> list[str]:
     return [str(cell or "-") for cell in (*what, *who, row["until"])]
 
 
-def _advise(past: Past, found: list[Series], omitted: int, objects: str, skipped: str) -> None:
-    if omitted:
-        click.echo(f"{omitted:,} earlier rows are left out; pass --until or a longer path.")
-    deletes = [each for each in reversed(found) if each.kind == DELETED]
-    until = max(deletes, key=lambda each: each.count, default=found[-1]).first_index - 1
+def _advise(past: Past, found: list[Series], objects: str, skipped: str, *, has_gaps: bool) -> None:
+    harmful = [each for each in found if each.kind in HARMFUL]
+    if not harmful:
+        return
+    mistake, until = None if has_gaps else evident_mistake(found), harmful[-1].first_index - 1
     words = ["quorate", "snapshot", "rewind"]
     if past.backup and past.history.reach(past.backup.meta.index) >= until:
         words.append(past.backup.name)
-    words += ["--log", str(past.directory), "--until", str(until), "--to", "before.q"]
+    index = str(until) if mistake else "N"
+    words += ["--log", str(past.directory), "--until", index, "--to", "before.q"]
     words += ["--objects", objects] if objects else []
     words += ["--skip-calls", skipped] if skipped else []
-    which = "largest delete" if deletes else "last row"
-    click.echo(f"To get the tree as it was before the {which}:\n    {shlex.join(words)}")
+    if mistake is None:
+        click.echo(
+            "If a row may include routine work, search for one lost znode to get the exact entry."
+        )
+        click.echo("Choose the row of the mistake, and give its --until as N:")
+    else:
+        if any(each.kind == DELETED for each in harmful[:-1]):
+            click.echo("If an earlier delete was part of the mistake, use its --until instead.")
+        click.echo(f'To get the tree as it was before the last row "{mistake.kind}":')
+    click.echo(f"    {shlex.join(words)}")

@@ -45,7 +45,7 @@ def read_until(_: click.Context, __: click.Parameter, text: str | None) -> Until
         if text.isdigit():
             if 0 < int(text) < ANY_INDEX:
                 return Until(last=int(text))
-        elif (date := datetime.fromisoformat(text).astimezone(UTC)) > _EPOCH:
+        elif (date := datetime.fromisoformat(text.replace(" UTC", "Z")).astimezone(UTC)) > _EPOCH:
             return Until(date_ms=(date - _EPOCH) // _MILLISECOND)
     except (ValueError, OverflowError, OSError):
         pass
