@@ -26,6 +26,7 @@ from quorate.tree.tree import Tree
 from quorate.tree.znode import shown_data
 from simulation.actors.stage import staged
 from support.mutants import catches
+from support.rewinds import invoke
 from support.shop import Awkward, Stock, StockV2
 from support.teams import WITH_OPERATOR, digest_id, login, set_policy, two_teams
 from support.virtual_time import SimulatedCluster, in_virtual_time, until
@@ -52,6 +53,7 @@ async def bring(cluster, saved, path="/app", *, root="", user=None, **options):
     for group in cluster.groups:
         check_state(cluster.tree(group).state)
     report = from_backup._report(writer, saved, path)
+    report["advice"] = "; ".join(from_backup._remedies(report, saved, writer))
     rows = [it for it in report["znodes"] if it["outcome"] not in ("created", "overwritten")]
     return SimpleNamespace(**report, rest={it["path"]: it["remark"] for it in rows})
 
@@ -146,7 +148,8 @@ async def test_only_a_request_overwrites_and_nothing_is_deleted(cluster, client)
     await client.create("/app/held", ephemeral=True)
     await client.object("/app/kind", Counter).add()
     before = contents(cluster)
-    assert (await bring(cluster, saved)).rest["/app/data"] == "data and ACL"
+    report = await bring(cluster, saved)
+    assert (report.rest["/app/data"], "--overwrite" in report.advice) == ("data and ACL", True)
     assert (await bring(cluster, saved, overwrites=True, is_dry=True)).overwritten == 2
     assert contents(cluster) == before
     taking = asyncio.create_task(stock.take("apple"))
@@ -255,13 +258,13 @@ class Purse:
         return self.coins
 
     @quorate.command
-    async def save(self) -> None:
-        quorate.remind(self.add, every_ms=3_600_000)
+    async def save(self, every_ms: int = 3_600_000) -> None:
+        quorate.remind(self.add, every_ms=every_ms)
 
 
 @staged
 async def test_a_running_worker_takes_up_an_actor_that_came_back(on):
-    """Its reminders come only by name, and an overwritten record keeps its answers."""
+    """Its reminders come only by name and cost no write; an overwritten record keeps answers."""
     await on.worker(Purse)
     purse = on.client.actor("a", Purse)
     await purse.add()
@@ -280,10 +283,27 @@ async def test_a_running_worker_takes_up_an_actor_that_came_back(on):
     assert (await bring(on.server, saved, "/test", overwrites=True)).overwritten == 1
     assert (await record()).answers == now.answers
     assert await purse.add() == 2
-    await bring(on.server, saved, f"/test{path}", overwrites=True)
-    await purse.add()
+    await bring(on.server, saved, f"/test{path}")
+    assert await purse.add() == 3
     assert (await record()).reminders
-    assert await on.client.children(path.replace("state/ka", "alarms"))
+    assert len(await on.client.children(path.replace("state/ka", "alarms"))) == 1
+
+
+@staged
+async def test_the_next_worker_runs_an_imported_reminder_without_a_call(on):
+    """The import asks for that restart."""
+    worker = await on.worker(Purse)
+    await on.client.actor("a", Purse).save(5_000)
+    saved = backup(on.server, "/test")
+    (path,) = [it for it in saved.items if it.endswith("/state/ka")]
+    await worker.close()
+    await on.client.delete("/actors", recursive=True)
+    for top in ("/test", path):
+        assert "Restart their workers" in (await bring(on.server, saved, top)).warnings[0]
+    await on.worker(Purse)
+    await asyncio.sleep(8)
+    assert on.server.tree().state.znodes.shown(path.encode()).version > 1
+    assert await on.client.actor("a", Purse).add() > 1
 
 
 @in_virtual_time(objects=CLASSES, **WITH_OPERATOR)
@@ -425,3 +445,24 @@ async def test_a_backup_amid_a_move_or_a_transaction_is_whole_or_warns(cluster, 
             assert not whole.warnings
             warnings.update(it[:10] for n in (1, 2) for it in backup(cluster, groups=[n]).warnings)
     assert warnings == {"a move was", "only group"}
+
+
+@in_virtual_time(groups=2)
+async def test_a_parent_of_another_group_is_not_made_up(cluster, client):
+    """It would lack its data, and have its child's ACL."""
+    await client.create("/app", b"top")
+    await client.place("/app/far", group=2)
+    top, part = backup(cluster, groups=[1]), backup(cluster, groups=[2])
+    await client.delete("/app", recursive=True)
+    assert "that group's backup first" in (await bring(cluster, part)).rest["/app"]
+    assert not await client.exists("/app")
+    assert [(await bring(cluster, it)).created for it in (top, part)] == [1, 1]
+
+
+def test_a_team_s_path_is_not_doubled(tmp_path):
+    """The import refuses before it reads or connects; a trailing slash is no error."""
+    (file := tmp_path / "backup").touch()
+    with pytest.raises(quorate.UsageError, match="go to /shop/shop/config; give --to without"):
+        invoke(
+            "import", "--from-backup", file, "--path", "/shop/config/", "--to", "127.0.0.1:1/shop"
+        )

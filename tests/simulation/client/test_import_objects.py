@@ -76,6 +76,7 @@ async def test_numbers_that_have_begun_anew_differ_and_the_advice_raises_them(cl
         await it.release(last := await it.acquire())
     await client.delete("/app")
     await it.release(await it.acquire())
+    assert "--overwrite" not in (await bring(cluster, saved)).advice
     assert "delete it" in (await bring(cluster, saved, overwrites=True)).rest["/app"]
     await client.delete("/app")
     assert (await bring(cluster, saved)).created == (await bring(cluster, saved)).equal == 1

@@ -67,6 +67,7 @@ class Item(NamedTuple):
         is_parent_only: it is created if it is missing, and otherwise left as it is.
         has_children: some of them are copied.
         is_named: ``--path`` names it.
+        is_unknown: a parent that another group owned, so its data and ACL are not in the backup.
     """
 
     path: str
@@ -78,6 +79,7 @@ class Item(NamedTuple):
     is_parent_only: bool = False
     has_children: bool = False
     is_named: bool = False
+    is_unknown: bool = False
 
 
 class Present(NamedTuple):
@@ -135,14 +137,17 @@ def plan(items: Mapping[str, Item], top: str, root: str = "") -> Plan:
         if not has_children and (reason := why_skipped(item, top)):
             skipped[path] = reason
             continue
-        if item.path != top and (record := _record_in(path, item.data)) and record.reminders:
-            skipped[path] = "the reminders of an actor; its state is copied"
-            record.reminders = {}
-            item = item._replace(data=actor_records.encode(record))
+        if (record := _record_in(path, item.data)) and record.reminders:
+            if item.path == top:
+                _add_alarm(chosen, path, record, item.acl)
+            else:
+                skipped[path] = "only the reminders of this actor"
+                record.reminders = {}
+                item = item._replace(data=actor_records.encode(record))
         chosen[path] = item._replace(
             path=path, has_children=has_children, is_named=item.path == top
         )
-        _add_parents(chosen, known, path)
+        _add_parents(chosen, known, path, root)
     levels: dict[tuple[bool, int], list[Item]] = {}
     for path, item in sorted(chosen.items()):
         # Quotas come last, since a subtree may have exceeded its own.
@@ -151,10 +156,20 @@ def plan(items: Mapping[str, Item], top: str, root: str = "") -> Plan:
     return Plan([levels[key] for key in sorted(levels)], dict(sorted(skipped.items())))
 
 
-def _add_parents(chosen: dict[str, Item], known: Mapping[str, Item], path: str) -> None:
-    """One that the backup lacks gets the ACL of its child, and so is no more open than that."""
+def _add_alarm(chosen: dict[str, Item], path: str, record: Record, acl: Entries) -> None:
+    """Without one, no worker would wake the actor. Workers remove an alarm that is wrong."""
+    partition, _, name = path.rsplit("/", 2)
+    folder = f"{partition}/alarms"
+    alarm = f"{folder}/{min(it.due_ms for it in record.reminders.values())}-{name}"
+    chosen[folder] = Item(folder, b"", acl, is_parent_only=True, has_children=True)
+    chosen[alarm] = Item(alarm, b"", acl)
+
+
+def _add_parents(chosen: dict[str, Item], known: Mapping[str, Item], path: str, root: str) -> None:
+    """Those down to ``root`` get the ACL of their child, and so are no more open than that."""
     while (above := parent_of(path)) and above not in chosen:
-        parent = known.get(above) or Item(above, b"", chosen[path].acl)
+        is_unknown = not _is_within(root, above)
+        parent = known.get(above) or Item(above, b"", chosen[path].acl, is_unknown=is_unknown)
         chosen[above] = parent._replace(
             path=above,
             counter=parent.counter * is_numbered(path),
@@ -205,9 +220,13 @@ def _folder_of(path: str) -> str:
     return found[1] if found else ""
 
 
+def is_record(path: str) -> bool:
+    """Whether an actor's state is stored at this path."""
+    return _folder_of(parent_of(path)) == "state"
+
+
 def _record_in(path: str, data: bytes | None) -> Record | None:
-    is_record = _folder_of(parent_of(path)) == "state"
-    return actor_records.decode(data or b"", Record) if is_record else None
+    return actor_records.decode(data or b"", Record) if is_record(path) else None
 
 
 def _shipped_class(it: Object) -> str:
@@ -244,6 +263,15 @@ def new_data(item: Item, present: Present) -> bytes:
         return item.data or b""
     now.state, now.reminders = then.state, then.reminders | now.reminders
     return actor_records.encode(now)
+
+
+def only_reminders(item: Item, present: Present) -> Item | None:
+    """If an actor lacks reminders of the item: one that adds them, and keeps the present state."""
+    then, now = _record_in(item.path, item.data), _record_in(item.path, present.data)
+    if then is None or now is None or then.reminders.keys() <= now.reminders.keys():
+        return None
+    then.state = now.state
+    return item._replace(data=actor_records.encode(then))
 
 
 def differences(item: Item, present: Present) -> list[str]:

@@ -32,20 +32,33 @@ from quorate.errors import Refused, UsageError
 from quorate.printable import printable
 
 _OUTCOMES = (CREATED, OVERWRITTEN, EQUAL, DIFFERENT, FAILED, SKIPPED, choices.EPHEMERAL)
+_ACTORS = (
+    "are actors. Restart their workers after the import, one at a time: until then, queries may "
+    "show the earlier state, and imported reminders may not run"
+)
+_LENT = "give the importer all permissions until an import has copied their children"
+_UNSURE = "count as equal, but without ADMIN their ACLs' passwords were not compared"
 
 
 def run(
     file: Path, path: str, target: Client, *, overwrites: bool, is_dry: bool, as_json: bool
 ) -> None:
     """Copy the subtree at ``path``; raises ``Refused`` if the cluster still differs from it."""
+    path = path.removesuffix("/") or path
     encode_path(path)
     client, root = Client(target._engine), target._root  # noqa: SLF001
+    if root and f"{path}/".startswith(f"{root}/"):
+        raise UsageError(
+            f"the address in --to or QUORATE_SERVERS has the path {shown_path(root)}, so the copy "
+            f"would go to {shown_path(root + path)}; give --to without that path"
+        )
     top = (root + path).rstrip("/") or "/"
     with Progress(quiet=False) as progress:
         subtree = _read(file, path, progress)
         plan = choices.plan(subtree.items, path, root)
         if not (plan.levels or plan.skipped):
             reason = _lack(subtree) if subtree.lacks else "give the whole path, as it was then"
+            reason += ", and give --to without a path" * bool(root and not subtree.lacks)
             raise UsageError(f"{file} has nothing to copy at {shown_path(path)}: {reason}")
         for warning in subtree.warnings:
             progress.say(f"warning: {warning}")
@@ -69,7 +82,7 @@ def run(
         print_json(report)
     else:
         _print(report)
-    if remedies := _remedies(report, subtree, overwrites=overwrites):
+    if remedies := _remedies(report, subtree, writer):
         raise Refused("; ".join(remedies))
 
 
@@ -92,19 +105,10 @@ async def _write(writer: Writer, top: str) -> None:
 
 
 def _warnings(writer: Writer) -> list[str]:
-    found = (
-        (
-            writer.lent,
-            "give the importer all permissions until an import has copied their children",
-        ),
-        (
-            writer.unsure,
-            "count as equal, but without ADMIN their ACLs' passwords were not compared",
-        ),
-    )
-    return [
-        f"{len(it):,} znodes, such as {shown_path(min(it))}, {text}" for it, text in found if it
-    ]
+    written = [at for at, it in writer.results.items() if it.outcome in (CREATED, OVERWRITTEN)]
+    actors = set(filter(choices.is_record, written))
+    found = ((actors, _ACTORS), (writer.lent, _LENT), (writer.unsure, _UNSURE))
+    return [f"{len(it):,} znodes, such as {shown_path(min(it))}, {why}" for it, why in found if it]
 
 
 def _report(writer: Writer, subtree: Subtree, top: str) -> dict[str, Any]:
@@ -139,12 +143,12 @@ def _print(report: dict[str, Any]) -> None:
         click.echo("What was skipped could repeat or block work. To copy it, name it with --path.")
 
 
-def _remedies(report: dict[str, Any], subtree: Subtree, *, overwrites: bool) -> list[str]:
+def _remedies(report: dict[str, Any], subtree: Subtree, writer: Writer) -> list[str]:
     found = []
     if report[FAILED]:
         found.append("some znodes cannot be copied: remove the cause, and repeat the command")
     if report[DIFFERENT]:
-        advice = "" if overwrites else ", unless you pass --overwrite"
+        advice = ", unless you pass --overwrite" * writer.awaits_overwrite
         found.append(f"the znodes that are different stay as they are{advice}")
     if subtree.lacks:
         found.append(_lack(subtree))
@@ -153,4 +157,4 @@ def _remedies(report: dict[str, Any], subtree: Subtree, *, overwrites: bool) -> 
 
 def _lack(subtree: Subtree) -> str:
     groups = " and ".join(f"group {each}" for each in subtree.lacks)
-    return f"the backup lacks what {groups} owned there; import that from another backup"
+    return f"the backup lacks what {groups} owned there; import that too, unless you already have"

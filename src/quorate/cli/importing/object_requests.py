@@ -77,8 +77,10 @@ async def import_object(
     except UsageError as error:
         if isinstance(error, InvalidAcl) or "request_max" in str(error):
             raise
-        reason = "cannot take this state; call_failed in the leader's log says why"
-        raise CallFailed(f"the cluster's {it.class_name} {reason}") from None
+        raise CallFailed(
+            f"the cluster's {it.class_name} cannot take this state; the leader's log says why "
+            "in a warning with this path. If the class was edited, see docs/undo.md#edited-classes"
+        ) from None
     if answer != RESULT:
         raise CallFailed(answer[1:].decode(errors="replace") or "the class is not active")
 

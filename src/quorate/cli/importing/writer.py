@@ -66,6 +66,7 @@ class Writer:
         results: by path; none for a parent that was there.
         lent: the paths that still have a loan (``loans.py``).
         unsure: the paths that are equal as far as the cluster shows their ACLs.
+        awaits_overwrite: ``overwrites`` would replace a znode that is different.
     """
 
     client: Client
@@ -76,6 +77,7 @@ class Writer:
     results: dict[str, Result] = field(default_factory=dict)
     lent: set[str] = field(default_factory=set)
     unsure: set[str] = field(default_factory=set)
+    awaits_overwrite: bool = False
     _items: dict[str, Item] = field(default_factory=dict)
     _identities: list[tuple[str, str]] = field(default_factory=list)
     _placed: set[str] = field(default_factory=set)  # their children can follow
@@ -130,6 +132,8 @@ class Writer:
     # ---- a missing znode -------------------------------------------------------------------------
 
     async def _create(self, item: Item) -> None:
+        if item.is_unknown:
+            raise Refused("another group owned it; import that group's backup first, or create it")
         path, acl = item.path, self._acl_for(item)
         if parent_of(path) in self._uncounted and choices.is_numbered(path):
             raise NoAuth("its parent's sequence counter must be raised; that needs ADMIN there")
@@ -217,7 +221,10 @@ class Writer:
         if "data" in parts and (reason := await self._why_data_stays(item, present)):
             return Result(DIFFERENT, f"{remark}; {reason}")
         if not self.overwrites:
-            return Result(DIFFERENT, remark)
+            if "ACL" in parts or (added := choices.only_reminders(item, present)) is None:
+                self.awaits_overwrite = True
+                return Result(DIFFERENT, remark)
+            item, remark = added, "only its reminders; the present state stays"
         if "ACL" in parts:
             await require_level_3(self.client, item.path, "replacing an ACL")
         try:
@@ -231,7 +238,8 @@ class Writer:
         if item.object is not None and await require_class(self.client, item.path, item.object):
             return (
                 "it may have holders, and is never overwritten. If it was made anew, its numbers "
-                "may repeat: stop its users, delete it, and import it"
+                "may repeat: stop its users, delete it, and import it. To keep both states, "
+                "copy the old one aside with --to HOST/old"
             )
         if loans.has_hidden_digests(present.acl) and loans.hides_more(item.acl, present.acl):
             return "to see who could read the old data there, the importer needs ADMIN"

@@ -199,8 +199,8 @@ class Traffic:
     def _refuse_as_too_large(self, request: Request[Any]) -> None:
         """Fail a request that would make the node close the connection."""
         reason = (
-            f"{len(request.body)} bytes is too large; including headers, a request may have "
-            f"at most {self.request_bytes_max} (request_max)"
+            f"{len(request.body) + wire.HEADS_BYTES_MAX} bytes is too large; including headers, "
+            f"a request may have at most {self.request_bytes_max} (request_max)"
         )
         if request.kind is _WRITE and request.sendings:  # to a node with a higher limit
             self.finish(request, None, _lost(request, reason))
