@@ -54,6 +54,8 @@ LAST: Final = 8  # of a load
 BEHIND: Final = 16  # the node has not applied the cursor's zxid; sync, and ask again
 NOT_STARTED: Final = 32  # send ``start feeds``, and ask again
 
+_UNDERSCORE: Final = ord("_")
+_DOT: Final = ord(".")
 _FIND_RESERVED: Final = re.compile(
     b"(?:%b|%b)(?:/|$)" % (FOLDER, re.escape(SECRET.encode()))
 ).search
@@ -63,4 +65,5 @@ def is_reserved(path: bytes) -> bool:
     """Whether feeds leave a path out: it changes without events, or is not for every reader."""
     if path.startswith(b"/zookeeper/") or path == b"/zookeeper":
         return True
-    return _FIND_RESERVED(path) is not None
+    is_suspect = _UNDERSCORE in path or _DOT in path  # every write asks, and the expression is slow
+    return is_suspect and _FIND_RESERVED(path) is not None

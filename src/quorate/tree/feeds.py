@@ -64,6 +64,7 @@ def apply_start(
     """``path -> nothing``. It takes no zxid, and only the first one changes anything."""
     if state.level < LEVEL_WITH_FEEDS:
         raise Refused(ErrorCode.UNIMPLEMENTED)
+    state.gate.require_some_grant(txn.session)  # everybody may read ``/zookeeper/config``
     try:
         state.gate.require(txn.session, Reader(frames, at + 12, stop).string(), READ)
     except RemoteProtocolError:
@@ -180,6 +181,7 @@ class Feeds:
 
     def _require_access(self, session: Session, top: bytes) -> None:
         """A grant holds in its whole subtree, so only the top needs the gate."""
+        self._state.gate.require_some_grant(session)
         self._state.gate.require(session, top, READ)
         znode = self._state.znodes.get(top)
         if znode is not None:

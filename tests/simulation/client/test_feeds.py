@@ -90,9 +90,10 @@ async def test_what_is_left_out(cluster, client):
         await waiting
         assert [await change(feed) for _ in range(3)] == [{"/q": b""}] * 3
         assert await is_quiet(feed)
-    await client.create("/app/x", make_parents=True)
+    for path in ("/app/x", "/app/__caches__/a", "/app/actors/.secret"):
+        await client.create(path, make_parents=True)
     async with cluster.connect(cluster.hosts() + "/app") as inside:
-        assert await reset(inside.feed("/")) == {"/": b"", "/x": b""}
+        assert await reset(inside.feed("/")) == {"/": b"", "/x": b"", "/actors": b""}
     with pytest.raises(quorate.UsageError, match="use watch"):
         client.feed("/zookeeper/quota")
 
