@@ -152,15 +152,17 @@ def apply_delete(
 def apply_set_acl(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
-    """``path, acl, version -> Stat``. quorate's client may append the czxid that it expects."""
+    """``path, acl, version -> Stat``. quorate's client may append a czxid and a data version."""
     reader = Reader(frames, at + 12, stop)
     try:
         path, acl, version = reader.string(), read_acl(reader), reader.int32()
     except RemoteProtocolError:
         raise _malformed() from None
-    has_czxid = stop - reader.at == 8 and state.level >= LEVEL_WITH_IMPORTS
-    czxid = reader.int64() if has_czxid and is_own_session(txn.session.password) else -1
-    znode = set_acl(state, txn, path, acl, version, czxid=czxid)
+    czxid = data_version = -1
+    has_more = stop - reader.at == 12 and state.level >= LEVEL_WITH_IMPORTS
+    if has_more and is_own_session(txn.session.password):
+        czxid, data_version = reader.int64(), reader.int32()
+    znode = set_acl(state, txn, path, acl, version, czxid=czxid, data_version=data_version)
     return encode_stat_reply(xid, txn.zxid, znode) if with_reply else NO_REPLY
 
 

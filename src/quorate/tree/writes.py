@@ -391,6 +391,7 @@ def set_acl(
     *,
     is_part: bool = False,
     czxid: int = -1,
+    data_version: int = -1,
 ) -> Znode:
     """Replace a znode's ACL; ``version`` is compared with its ``aversion``. No watch fires.
 
@@ -409,7 +410,8 @@ def set_acl(
     if znode is None:
         raise Refused(ErrorCode.NO_NODE)
     require(znode.acl, ADMIN, session)
-    if version not in (-1, znode.aversion) or czxid not in (-1, znode.czxid):
+    is_same = czxid in (-1, znode.czxid) and data_version in (-1, znode.version)
+    if version not in (-1, znode.aversion) or not is_same:
         raise Refused(ErrorCode.BAD_VERSION)
     if state.policy_quotas is not None:
         state.policy_quotas.require(path, 0, acl_bytes(acl) - acl_bytes(znode.acl), ACL_RESERVE)

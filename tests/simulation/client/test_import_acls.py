@@ -91,6 +91,25 @@ async def test_a_znode_that_is_created_meanwhile_keeps_its_acl(cluster, client, 
     assert contents(cluster)[b"/app"][1] == (entry("app"),)
 
 
+@pytest.mark.parametrize("data", [b"secret", b"other"])
+@catches(ignores_the_czxid)
+@in_virtual_time(**WITH_OPERATOR)
+async def test_a_value_that_is_written_meanwhile_gets_no_further_readers(cluster, client, data):
+    """Whether or not the import has replaced the data first."""
+    saved = await replaced(cluster, client, OPEN_ACL, [entry("app")], data)
+    set_acl = Writer._set_acl
+
+    async def late(writer, *given):
+        await writer.client.set("/app", b"private")
+        return await set_acl(writer, *given)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Writer, "_set_acl", late)
+        report = await bring(cluster, saved, user="ops", overwrites=True)
+    assert contents(cluster)[b"/app"][:2] == (b"private", (entry("app"),))
+    assert "during the import" in report.rest["/app"]
+
+
 @in_virtual_time(replica={"level_max": 2})
 async def test_no_acl_is_replaced_where_the_nodes_cannot_tell_znodes_apart(cluster, client):
     """The data stays too."""

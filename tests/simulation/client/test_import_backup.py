@@ -45,10 +45,10 @@ def backup(cluster, path="/app", groups=None):
     return collector.subtree()
 
 
-async def bring(cluster, saved, path="/app", *, root="", user=None, **options):
+async def bring(cluster, saved, path="/app", *, root="", user=None, reminds=False, **options):
     """Import; the report has ``rest``, the remarks on all that did not come back."""
     client = cluster.connect(auth=user and login(user))
-    writer = Writer(client, choices.plan(saved.items, path, root), **options)
+    writer = Writer(client, choices.plan(saved.items, path, root, reminds=reminds), **options)
     await from_backup._write(writer, root + path)
     for group in cluster.groups:
         check_state(cluster.tree(group).state)
@@ -264,7 +264,7 @@ class Purse:
 
 @staged
 async def test_a_running_worker_takes_up_an_actor_that_came_back(on):
-    """Its reminders come only by name and cost no write; an overwritten record keeps answers."""
+    """Its reminders come only on request and cost no write; an overwritten record keeps answers."""
     await on.worker(Purse)
     purse = on.client.actor("a", Purse)
     await purse.add()
@@ -284,6 +284,8 @@ async def test_a_running_worker_takes_up_an_actor_that_came_back(on):
     assert (await record()).answers == now.answers
     assert await purse.add() == 2
     await bring(on.server, saved, f"/test{path}")
+    assert not (await record()).reminders
+    await bring(on.server, saved, f"/test{path}", reminds=True)
     assert await purse.add() == 3
     assert (await record()).reminders
     assert len(await on.client.children(path.replace("state/ka", "alarms"))) == 1
@@ -298,11 +300,12 @@ async def test_the_next_worker_runs_an_imported_reminder_without_a_call(on):
     (path,) = [it for it in saved.items if it.endswith("/state/ka")]
     await worker.close()
     await on.client.delete("/actors", recursive=True)
-    for top in ("/test", path):
-        assert "Restart their workers" in (await bring(on.server, saved, top)).warnings[0]
+    report = await bring(on.server, saved, "/test", reminds=True)
+    assert "Restart their workers" in report.warnings[0]
+    assert not report.rest
     await on.worker(Purse)
     await asyncio.sleep(8)
-    assert on.server.tree().state.znodes.shown(path.encode()).version > 1
+    assert on.server.tree().state.znodes.shown(path.encode()).version > 0
     assert await on.client.actor("a", Purse).add() > 1
 
 

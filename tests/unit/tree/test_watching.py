@@ -98,6 +98,7 @@ def test_events_carry_the_acl_that_decides_who_is_told(client):
 def test_recursive_watches_hear_of_every_path(client):
     """While any recursive watch exists, creations, changes and deletions are all reported."""
     client.tree.watches.recursive = {b"/": None}
+    client.tree.watches.hears_all = True
     client.create(b"/a")
     client.write(wire.set_data(b"/a", b""))
     client.write(wire.multi([wire.delete(b"/a")]))

@@ -1,7 +1,7 @@
 """What an import from a backup copies, skips and may overwrite (docs/undo.md). Pure.
 
 Invariants:
-    * nothing that would run work again is copied, unless ``--path`` names it
+    * nothing that would run work again is copied, unless the operator names it
     * no hold is overwritten, and one that would never end is copied only if ``--path`` names it
     * an actor keeps the answers that it has now, or a repeated call would run twice
 """
@@ -124,7 +124,7 @@ def _is_within(path: str, top: str) -> bool:
 # ---- what to copy --------------------------------------------------------------------------------
 
 
-def plan(items: Mapping[str, Item], top: str, root: str = "") -> Plan:
+def plan(items: Mapping[str, Item], top: str, root: str = "", *, reminds: bool = False) -> Plan:
     """Choose from the items at, below and above ``top``; the target has them below ``root``."""
     known = {(root + path).rstrip("/") or "/": item for path, item in items.items()}
     chosen: dict[str, Item] = {}
@@ -133,15 +133,18 @@ def plan(items: Mapping[str, Item], top: str, root: str = "") -> Plan:
         is_quota = _is_within(item.path, _QUOTAS) and not root
         if not _is_within(item.path, top) or (_is_within(item.path, "/zookeeper") and not is_quota):
             continue
-        has_children = path in chosen
+        has_children = path in chosen and chosen[path].has_children
+        if path in chosen and not has_children:  # an alarm
+            continue
         if not has_children and (reason := why_skipped(item, top)):
-            skipped[path] = reason
+            is_renewed = reminds and reason == _WORK["alarms"]  # by ``_add_alarm``
+            skipped[path] = EPHEMERAL if is_renewed else reason
             continue
         if (record := _record_in(path, item.data)) and record.reminders:
-            if item.path == top:
+            if reminds:
                 _add_alarm(chosen, path, record, item.acl)
             else:
-                skipped[path] = "only the reminders of this actor"
+                skipped[path] = "only the reminders of this actor; --reminders copies them"
                 record.reminders = {}
                 item = item._replace(data=actor_records.encode(record))
         chosen[path] = item._replace(

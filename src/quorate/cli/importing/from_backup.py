@@ -41,7 +41,14 @@ _UNSURE = "count as equal, but without ADMIN their ACLs' passwords were not comp
 
 
 def run(
-    file: Path, path: str, target: Client, *, overwrites: bool, is_dry: bool, as_json: bool
+    file: Path,
+    path: str,
+    target: Client,
+    *,
+    overwrites: bool,
+    reminds: bool,
+    is_dry: bool,
+    as_json: bool,
 ) -> None:
     """Copy the subtree at ``path``; raises ``Refused`` if the cluster still differs from it."""
     path = path.removesuffix("/") or path
@@ -55,7 +62,7 @@ def run(
     top = (root + path).rstrip("/") or "/"
     with Progress(quiet=False) as progress:
         subtree = _read(file, path, progress)
-        plan = choices.plan(subtree.items, path, root)
+        plan = choices.plan(subtree.items, path, root, reminds=reminds)
         if not (plan.levels or plan.skipped):
             reason = _lack(subtree) if subtree.lacks else "give the whole path, as it was then"
             reason += ", and give --to without a path" * bool(root and not subtree.lacks)

@@ -54,8 +54,8 @@ The source may be quorate too. Merging values are copied. Replicated objects are
 names each, copies the rest, and fails.
 
 With --from-backup, it creates the znodes and objects of one subtree that the serving cluster lacks,
-and names those that differ. It deletes nothing, and skips jobs, messages and reminders unless
---path names them. If it is interrupted, repeat it (docs/undo.md).
+and names those that differ. It deletes nothing, and skips jobs and messages unless --path
+names them. If it is interrupted, repeat it (docs/undo.md).
 
 A path after the addresses (zk1:2181/app) is the root of the source or target subtree. Options that
 begin with --from are for the source, --auth and --tls-... for the target.
@@ -82,6 +82,11 @@ def _read_source_login(context: click.Context, option: click.Parameter, text: st
 @click.option("--path", metavar="PATH", help="With --from-backup: the subtree to copy.")
 @click.option("--dry-run", is_flag=True, help="With --from-backup: only show the difference.")
 @click.option("--overwrite", is_flag=True, help="With --from-backup: replace what differs.")
+@click.option(
+    "--reminders",
+    is_flag=True,
+    help="With --from-backup: copy actors' reminders too, which may then run again.",
+)
 @click.option(
     "--to",
     "target",
@@ -118,6 +123,7 @@ def command(
     path: str | None,
     dry_run: bool,
     overwrite: bool,
+    reminders: bool,
     target: str,
     from_auth: tuple[str, str] | None,
     auth: tuple[str, str] | None,
@@ -134,12 +140,20 @@ def command(
         if path is None:
             raise UsageError("name the subtree to copy with --path; / is the whole tree")
         client = connect(target, auth=auth, tls=tls.context())
-        from_backup.run(backup, path, client, overwrites=overwrite, is_dry=dry_run, as_json=as_json)
+        from_backup.run(
+            backup,
+            path,
+            client,
+            overwrites=overwrite,
+            reminds=reminders,
+            is_dry=dry_run,
+            as_json=as_json,
+        )
         return
     if not source:
         raise UsageError("say where to copy from, with --from or --from-backup")
-    if path is not None or dry_run or overwrite:
-        raise UsageError("--path, --dry-run and --overwrite need --from-backup")
+    if path is not None or dry_run or overwrite or reminders:
+        raise UsageError("--path, --dry-run, --overwrite and --reminders need --from-backup")
     clients = (
         connect(source, auth=from_auth, tls=from_tls.context()),
         connect(target, auth=auth, tls=tls.context()),

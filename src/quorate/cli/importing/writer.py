@@ -32,9 +32,9 @@ from quorate.client.values import Stat, without_loan
 from quorate.errors import Refused, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import RECIPE_MODE
-from quorate.protocol.jute import LONG
+from quorate.protocol.jute import INT, LONG
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_OWNER, OpCode
-from quorate.tree.znode import RECIPE_OWNER, has_ttl
+from quorate.tree.znode import RECIPE_OWNER, has_ttl, next_version
 
 CREATED: Final = "created"
 OVERWRITTEN: Final = "overwritten"
@@ -260,7 +260,10 @@ class Writer:
         elif "data" in parts:
             await self._set_data(item, present)
         if "ACL" in parts:
-            await self._set_acl(path, self._acl_for(item), stat)
+            # Further readers must not get a value that somebody has written meanwhile.
+            version = next_version(present.stat.version) if "data" in parts else stat.version
+            is_wider = loans.hides_more(present.acl, item.acl)
+            await self._set_acl(path, self._acl_for(item), stat, version if is_wider else -1)
 
     async def _set_data(self, item: Item, present: Present) -> None:
         if item.object is not None:
@@ -273,9 +276,12 @@ class Writer:
         except Unsupported:  # below feature level 2
             await self.client.set(item.path, data, version=present.stat.version)
 
-    async def _set_acl(self, path: str, acl: loans.Entries, seen: Stat) -> Stat:
+    async def _set_acl(
+        self, path: str, acl: loans.Entries, seen: Stat, data_version: int = -1
+    ) -> Stat:
         request = requests.set_acl(path.encode(), path, acl, seen.aversion)
         request.body += LONG.pack(seen.czxid)  # a later znode at the path repeats the versions
+        request.body += INT.pack(data_version)
         stat: Stat = await self._send(request)
         (self.lent.add if loans.has_loan(acl) else self.lent.discard)(path)
         return stat

@@ -72,12 +72,14 @@ def command(
         rewind = _rewind(past, base, until)
     meta, chunks = rewind.snapshot()
     committed = max(past.history.committed, base.meta.index)
+    # Only the next entry shows that a date is over, and it may be that of a deposed leader.
+    needed = meta.index + (until.last == ANY_INDEX)
     head = BackupHead(
         meta,
         past.identity.cluster_id.hex(),
         past.identity.node_id,
         format_date(rewind.date_ms, "seconds"),
-        freshness=FRESH if meta.index <= committed else STALE,
+        freshness=FRESH if needed <= committed else STALE,
         rewound_at=format_date(int(1000 * time.time()), "seconds"),
     )
     tree, date = rewind.tree, format_date(rewind.date_ms)
