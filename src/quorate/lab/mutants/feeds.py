@@ -163,11 +163,10 @@ def feed_ignores_a_later_login(*_: Any) -> None:
 # ---- loads -------------------------------------------------------------------------------------
 
 
-@GROUP.mutant(Load, "walk", _SOURCE)
-def feed_ends_a_load_early(original: Any, self: Load, *given: Any) -> Any:
-    """A load ends only when its changes have reached the last step of its walk."""
-    with overriding(self, "zxid", 0):
-        return original(self, *given)
+@GROUP.mutant(Sight, "select_newest", _SOURCE)
+def feed_loads_without_changes(original: Any, self: Sight, _changes: Any, zxid: int) -> Any:
+    """Each page of a load also has the changes since the one before."""
+    return original(self, [], zxid)
 
 
 @GROUP.mutant(Load, "_leave_hidden_parents", _SOURCE)

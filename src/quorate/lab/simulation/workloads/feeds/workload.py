@@ -21,11 +21,10 @@ from quorate.client.errors import (
     ClientClosed,
     NoAuth,
     TimedOut,
-    Unreachable,
     Unsupported,
 )
 from quorate.client.feed import Feed
-from quorate.errors import UsageError
+from quorate.errors import Overloaded, UsageError
 from quorate.lab.simulation.checks.feeds import FeedChecker, Mirror, with_zxid, zxid_of
 from quorate.lab.simulation.checks.znode_history import (
     ANYONE,
@@ -212,7 +211,7 @@ class FeedsWorkload(ProgramWorkload):
                 return
             except TimedOut:
                 self._checker.on_cursor(mirror, reader.feed.cursor)
-            except (NoAuth, UsageError, Unsupported, Unreachable) as error:
+            except (NoAuth, UsageError, Unsupported, Overloaded) as error:
                 mirror.is_refused = isinstance(error, NoAuth | UsageError)
                 self._counts[f"refused_{type(error).__name__}"] += 1
                 await sleep(_RETRY_US)
