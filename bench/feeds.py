@@ -108,7 +108,6 @@ def cost_for_writers(args: argparse.Namespace) -> Row:
     with cluster("quorate", args.dir) as system:
         system.start()
         fill(system, args.keys)
-        # After the feed, the warm-up fills the nodes' memory for changes.
         write = partial(measure, system, SET, BUSY, args.seconds, args.seconds / 2)
         before = write()
         position(system)
