@@ -68,7 +68,7 @@ class FeedHost:
         while pages:
             page = pages.popleft()
             if (feed := self.open.get(int32_at(page, 0))) is not None:
-                feed.on_page(page)
+                feed.on_push(page)
                 self.advance(feed)
                 wake_reader(feed)
         if self._driver.front.is_closing:

@@ -1,7 +1,7 @@
 """One feed in the client: what to ask next, and which pages count (``protocol/feeds.py``).
 
 Invariants:
-    * at most one request is unanswered, and only pages with its serial count; so each page
+    * at most one request is unanswered, and only the pushes behind its answer count; so each page
       continues the one before, whichever node it comes from
     * nothing is asked while batches are unread, so they are at most a page and a window
 """
@@ -69,7 +69,7 @@ class FeedCore(Inbox[Batch]):
         self._loaded: dict[str, Znode | None] = {}
         self._due = _Due.PAGE
         self._must_ask = True
-        self._is_asking = self._has_synced = False
+        self._is_asking = self._is_live = self._has_synced = False
 
     def interrupt(self) -> None:
         """The node may have forgotten this feed, or another one may be asked from now on."""
@@ -88,7 +88,7 @@ class FeedCore(Inbox[Batch]):
             return None
         if not (is_own or self.has_asked):
             self._due = _Due.SYNC
-        self._must_ask, self._is_asking = False, True
+        self._must_ask, self._is_asking, self._is_live = False, True, False
         self._serial = self._serial % _SERIAL_MAX + 1
         if self._due is _Due.SYNC:
             request = requests.sync(self.wire_path, self.path)
@@ -114,7 +114,6 @@ class FeedCore(Inbox[Batch]):
         self._is_asking = False
         if isinstance(answer, QuorateError):
             self._must_ask = True
-            self._serial = self._serial % _SERIAL_MAX + 1  # a node may push after the lost answer
             # A new feed waits through an outage, but not for a certificate or for disk space.
             is_full = isinstance(answer, Overloaded) and self._due is _Due.START
             is_lasting = is_full or isinstance(answer, AuthFailed)
@@ -122,18 +121,28 @@ class FeedCore(Inbox[Batch]):
                 self.failure = _explained(answer, self.path)
         elif self._due is _Due.PAGE:
             assert isinstance(answer, bytes)
-            self.on_page(answer)
+            self._take_page(answer)
         else:
             self._has_synced = self._due is _Due.SYNC
             self._due, self._must_ask = _Due.PAGE, True
 
-    def on_page(self, page: bytes) -> None:
-        """Take a page that was asked for or pushed."""
-        _, serial, flags, scope, zxid = wire.PAGE_HEAD.unpack_from(page)
-        if serial != self._serial or self._is_asking or self.is_over:
-            return
+    def on_push(self, page: bytes) -> None:
+        """Take a page that was not asked for, unless it continues an answer that was dropped.
+
+        A session drops an answer after a timeout, and when it repeats the requests behind a write
+        that was put off. What was pushed before the second answer is no newer than that.
+        """
+        _, serial, flags, _, zxid = wire.PAGE_HEAD.unpack_from(page)
+        if serial == self._serial and self._is_live:
+            self._must_ask |= not flags & wire.LIVE
+            if zxid > self._zxid:
+                self._take_page(page)
+
+    def _take_page(self, page: bytes) -> None:
+        _, _, flags, scope, zxid = wire.PAGE_HEAD.unpack_from(page)
         has_synced, self._has_synced = self._has_synced, False
-        self._must_ask |= not flags & wire.LIVE
+        self._is_live = bool(flags & wire.LIVE)
+        self._must_ask |= not self._is_live
         if flags & wire.NOT_STARTED:
             self._due = _Due.START
         elif flags & wire.BEHIND and has_synced:  # the cluster has never had this zxid

@@ -192,8 +192,8 @@ def feed_cursor_passes_unread_batches(self: Feed) -> str | None:
 @GROUP.mutant(FeedCore, "on_answer", _SOURCE)
 def feed_takes_a_push_after_a_timeout(original: Any, self: FeedCore, answer: object) -> None:
     """Pushed pages count only if the answer that they continue has arrived."""
-    with overriding(self, "_serial", self._serial):
-        original(self, answer)
+    original(self, answer)
+    self._is_live |= isinstance(answer, Exception)
 
 
 @GROUP.mutant(FeedCore, "interrupt", _SOURCE)

@@ -1,0 +1,23 @@
+"""Which pushed pages a feed takes."""
+
+from quorate.client.core.feed import FeedCore
+from quorate.protocol import feeds as wire
+from quorate.tree.acl import OPEN_ACL
+from quorate.tree.feed_ring import encode_entry
+from quorate.tree.znode import Znode
+
+
+def page(flags, zxid):
+    entry = encode_entry(zxid, b"/a", Znode(b"", OPEN_ACL, zxid, 0, 0))
+    return wire.PAGE_HEAD.pack(0, 1, flags, wire.NO_SCOPE, zxid) + entry
+
+
+def test_pushes_behind_a_dropped_answer_do_not_follow_the_repeated_one():
+    """A driver passes on the replies in a chunk before its pushes."""
+    feed = FeedCore(b"/a", 0, "/a", None)
+    feed.next_request(is_own=True, is_foreign=False)
+    feed.on_push(page(wire.LIVE, 3))
+    feed.on_answer(page(wire.LIVE | wire.LOADING | wire.FIRST | wire.LAST, 5))
+    for zxid in (4, 5, 6):
+        feed.on_push(page(wire.LIVE, zxid))
+    assert [batch.znodes["/a"].stat.mzxid for batch in feed.items] == [5, 6]
