@@ -237,3 +237,15 @@ async def test_a_wrong_password_file_closes_a_new_client(cluster, accept, file):
         with refused_within(0.5, "'ann'"):
             await client.get("/")
         assert client.state is State.CLOSED
+
+
+@in_virtual_time()
+async def test_a_login_and_the_close_may_time_out_together(cluster):
+    """The close fails first, and ends all other requests."""
+    client = await cluster.connect(request_timeout_ms=300)
+    with cluster.cut(client):
+        login = asyncio.create_task(client.authenticate("digest", "ann:secret"))
+        await asyncio.sleep(0)
+        await client.close()
+        with pytest.raises(quorate.ClientClosed):
+            await login

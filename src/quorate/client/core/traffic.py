@@ -263,6 +263,8 @@ class Traffic:
         if self._put_off is not None:
             self._put_off.is_pausing(now_ms)  # also without a connection, or its end stays due
         for request in list(self.pending()):
+            if request.is_settled:  # the failure of the session's close ends all others
+                continue
             if request.deadline_ms > now_ms:
                 if self._put_off is None:
                     return
