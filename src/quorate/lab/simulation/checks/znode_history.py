@@ -176,6 +176,19 @@ class RecordedStateMachine:
         self._history.record(self._state, lambda: self._inner.apply(payload, context))
 
 
+class RecordedGap:
+    """The same for the end of a restore's wait, which deletes ephemerals outside any batch."""
+
+    def __init__(self, inner: Any, state: State, history: ZnodeHistory) -> None:
+        self._inner, self._state, self._history = inner, state, history
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+    def end_old_sessions(self) -> None:
+        self._history.record(self._state, self._inner.end_old_sessions)
+
+
 def _versions_in(period: Period) -> tuple[int, int, int]:
     return period.floor, period.policy.version, period.shards.version if period.shards else -1
 

@@ -30,6 +30,7 @@ from quorate.lab.simulation.checks.znode_history import (
     ANYONE,
     MEMBER,
     OPERATOR,
+    RecordedGap,
     RecordedStateMachine,
 )
 from quorate.lab.simulation.faults.draft import MS, SECOND
@@ -110,6 +111,8 @@ class FeedsWorkload(ProgramWorkload):
         history = self._checker.histories[host.group - 1]
         recorded: Any = RecordedStateMachine(replica.state_machine, tree.state, history)
         replica.state_machine = recorded
+        wait: Any = replica._restore_wait  # noqa: SLF001
+        wait._machine = RecordedGap(wait._machine, tree.state, history)  # noqa: SLF001
         self._counts["rings_at_snapshots"] += tree.watches.ring is not None
 
     def _on_tree(self, tree: Tree) -> None:
