@@ -6,6 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from quorate import CREATOR_ACL, AuthFailed, EventKind, Sasl, State
+from quorate.client.errors import ClientClosed
 from quorate.node.security.sasl_users import UsersFile
 from support.virtual_time import in_virtual_time, until
 
@@ -247,5 +248,5 @@ async def test_a_login_and_the_close_may_time_out_together(cluster):
         login = asyncio.create_task(client.authenticate("digest", "ann:secret"))
         await asyncio.sleep(0)
         await client.close()
-        with pytest.raises(quorate.ClientClosed):
+        with pytest.raises(ClientClosed):
             await login
