@@ -1,7 +1,7 @@
 """The requests of a feed (docs/feeds.md), and the pages that answer them.
 
     start feeds   string path                                        -> nothing
-    feed          string path | int feed | int serial | int step
+    feed          string path | int feed | int serial | int previous
                   | 13 bytes scope | long zxid                       -> page
 
     page          int feed | int serial | byte flags | 13 bytes scope | long zxid | entry ...
@@ -15,7 +15,9 @@ history of one cluster or group, the path, and the reader's identities. A page h
 the request's cursor, up to its own, in whole transactions. A deletion has the data size -1.
 
 If the node cannot continue from that cursor, it begins a *load*: pages with ``LOADING``, whose
-entries add up to the subtree as of the last one's cursor. ``step`` counts those that have arrived.
+entries add up to the subtree as of the last one's cursor. During a load, ``previous`` is the serial
+of the last page that has arrived; else it is 0. If the node has sent another page since, it begins
+the load again. A count of pages would not do: a load that has begun again repeats the count.
 
 After a page with ``LIVE`` the node sends the next one unasked, as an event of type ``FEED_EVENT``
 with the page for a path. The client numbers its feeds and their requests, and a page repeats both.
@@ -44,7 +46,7 @@ NO_SCOPE: Final = bytes(SCOPE_BYTES)
 """That of a reader without a cursor."""
 
 CLOSING: Final = -1
-"""As the step: the node forgets the feed, and answers with an empty body."""
+"""As ``previous``: the node forgets the feed, and answers with an empty body."""
 
 # The flags of a page.
 LIVE: Final = 1

@@ -168,14 +168,9 @@ class Sight:
 
 
 class Load:
-    """A walk of one subtree, parents first. It holds no data, only its place.
-
-    Attributes:
-        steps: the pages that it has had.
-    """
+    """A walk of one subtree, parents first. It holds no data, only its place."""
 
     def __init__(self, state: State, ring: Ring, top: bytes) -> None:
-        self.steps = 0
         self._state = state
         self._ring = ring
         self._next = top  # empty unless a znode is due before the rest of ``_parents``

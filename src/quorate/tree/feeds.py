@@ -101,6 +101,10 @@ class _Reader:
         self.window_bytes = self.seen_ms = 0
         self.weight = 1 + len(sight.top) // _PATH_BYTES
 
+    def is_continued_by(self, following: _Reader, previous: int) -> bool:
+        """Whether the client of that request has had the last page of this one."""
+        return previous == self.serial and following.sight.top == self.sight.top
+
     def page(self, flags: int, entries: bytes) -> bytes:
         scope = self.sight.scope()
         return wire.PAGE_HEAD.pack(self.number, self.serial, flags, scope, self.zxid) + entries
@@ -158,10 +162,10 @@ class Feeds:
         state, ring, top = self._state, self._watches.ring, body.string()
         if body.end - body.at < wire.QUESTION.size:
             raise Refused(ErrorCode.MARSHALLING_ERROR)
-        number, serial, step, scope, zxid = wire.QUESTION.unpack_from(body.data, body.at)
+        number, serial, previous, scope, zxid = wire.QUESTION.unpack_from(body.data, body.at)
         former = self._remove(client, number)
         self._require_access(session, top)
-        if step == wire.CLOSING:
+        if previous == wire.CLOSING:
             return b""
         if ring is None:
             if state.level < LEVEL_WITH_FEEDS or state.feed_key:
@@ -172,9 +176,9 @@ class Feeds:
         sight = Sight(state, top, session.identities, scope[0])
         reader = _Reader(client, number, serial, sight, zxid)
         self._admit(reader)
-        if step and former is not None and former.sight.top == top:
+        if previous and former is not None and former.is_continued_by(reader, previous):
             reader.load = former.load
-        is_valid = sight.scope() == scope and step == (reader.load.steps if reader.load else 0)
+        is_valid = sight.scope() == scope and (not previous or reader.load is not None)
         if is_valid and zxid > state.zxid:
             return reader.page(wire.BEHIND, b"")
         return self._next_page(ring, reader, is_valid=is_valid)
@@ -201,7 +205,6 @@ class Feeds:
             selected, flags = (b"", state.zxid), wire.FIRST
         entries, reader.zxid = selected
         if (load := reader.load) is not None:
-            load.steps += 1
             flags |= wire.LOADING
             entries += load.walk(reader.sight, page_bytes, len(entries), room_bytes)
             if load.is_walked:

@@ -9,9 +9,10 @@ import pytest
 import quorate
 from quorate import CREATOR_ACL, OPEN_ACL, AclEntry, Permission
 from quorate.objects.classes import register
-from quorate.objects.shipped import Queue
+from quorate.objects.shipped import Counter, Queue
 from quorate.recording import image
 from quorate.tree import audits, feed_pages, feeds
+from support.mutants import catches
 from support.teams import WITH_OPERATOR, grant, set_policy, two_teams
 from support.virtual_time import in_virtual_time, until
 
@@ -351,6 +352,41 @@ async def test_a_load_ends_although_its_reader_could_not_follow_every_write(ann,
     writer = asyncio.create_task(write())
     assert len((await bob.feed("/r").next(timeout_ms=500)).znodes) == 151
     writer.cancel()
+
+
+def continues_any_load(patches):
+    patches.put(feeds._Reader, "is_continued_by", lambda *_: True)
+
+
+@catches(continues_any_load)
+@in_virtual_time(feed_bytes_max=512 << 10)
+async def test_a_reset_is_whole_although_its_pages_time_out(cluster, ann):
+    """The node begins the load again, with other znodes in a first page that is lost too."""
+    await ann.create("/r/a", bytes(3_000), make_parents=True)  # fills a page
+    await asyncio.gather(*[ann.create(f"/r/n{number}") for number in range(60)])
+    async with cluster.connect(request_timeout_ms=500) as bob, bob.feed("/r") as feed:
+        with cluster.deafen(bob):
+            await ann.set("/r/a", b"")
+            await asyncio.sleep(1.6)
+        assert len(await reset(feed)) == 62
+
+
+@pytest.mark.parametrize("calls", range(1, 5))
+@in_virtual_time(objects=(register(Counter),), feed_bytes_max=512 << 10)
+async def test_a_reset_is_whole_although_its_requests_are_repeated(cluster, ann, bob, calls):
+    """Its client's writes are put off, since the parents of their objects are missing."""
+    for name in "abcdefgh":
+        await ann.create(f"/r/{name}", bytes(1_100), make_parents=True)
+    await bob.object("/known", Counter).add()
+    await cursor_of(bob, "/known")
+    with cluster.deafen(bob):
+        whole = asyncio.create_task(reset(bob.feed("/r")))
+        await asyncio.sleep(0.025)
+        added = asyncio.gather(*[bob.object(f"/{it}/n", Counter).add() for it in range(calls)])
+        await ann.delete("/r/a")
+        await asyncio.sleep(0.025)
+    await added
+    assert set(await whole) >= {f"/r/{name}" for name in "bcdefgh"}
 
 
 @in_virtual_time(groups=2, **SMALL)

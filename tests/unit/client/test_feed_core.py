@@ -6,6 +6,12 @@ from quorate.tree.acl import OPEN_ACL
 from quorate.tree.feed_ring import encode_entry
 from quorate.tree.znode import Znode
 
+WHOLE = wire.LIVE | wire.LOADING | wire.FIRST | wire.LAST
+
+
+def zxids(feed):
+    return [batch.znodes["/a"].stat.mzxid for batch in feed.items]
+
 
 def page(flags, zxid):
     entry = encode_entry(zxid, b"/a", Znode(b"", OPEN_ACL, zxid, 0, 0))
@@ -16,8 +22,20 @@ def test_pushes_behind_a_dropped_answer_do_not_follow_the_repeated_one():
     """A driver passes on the replies in a chunk before its pushes."""
     feed = FeedCore(b"/a", 0, "/a", None)
     feed.next_request(is_own=True, is_foreign=False)
-    feed.on_push(page(wire.LIVE, 3))
-    feed.on_answer(page(wire.LIVE | wire.LOADING | wire.FIRST | wire.LAST, 5))
+    feed.on_answer(page(WHOLE, 5))
     for zxid in (4, 5, 6):
         feed.on_push(page(wire.LIVE, zxid))
-    assert [batch.znodes["/a"].stat.mzxid for batch in feed.items] == [5, 6]
+    assert zxids(feed) == [5, 6]
+
+
+def test_a_push_that_overtakes_its_answer_leaves_no_gap():
+    """With groups, a driver may pass on a session's pushes before its replies."""
+    feed = FeedCore(b"/a", 0, "/a", None)
+    feed.next_request(is_own=True, is_foreign=False)
+    feed.on_push(page(wire.LIVE, 6))
+    feed.on_answer(page(WHOLE, 5))
+    feed.on_push(page(wire.LIVE, 7))
+    assert zxids(feed) == [5]
+    feed.items.clear()
+    request = feed.next_request(is_own=True, is_foreign=False)
+    assert wire.QUESTION.unpack(request.body[-wire.QUESTION.size :])[-1] == 5

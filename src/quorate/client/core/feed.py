@@ -65,7 +65,7 @@ class FeedCore(Inbox[Batch]):
         self.failure: QuorateError | None = None
         self._prefix_size = prefix_size
         self._scope, self._zxid = (wire.NO_SCOPE, 0) if after is None else parse_cursor(after)
-        self._serial = self._step = 0
+        self._serial = self._previous = 0
         self._loaded: dict[str, Znode | None] = {}
         self._due = _Due.PAGE
         self._must_ask = True
@@ -98,14 +98,14 @@ class FeedCore(Inbox[Batch]):
         if self._due is _Due.START:  # sent as a read: it may be repeated, also in a new session
             part = (int(OpCode.START_FEEDS), encode_buffer(self.wire_path))
             return Request(NAME, self.path, part, _body)
-        return self._question(self._step)
+        return self._question(self._previous)
 
     def farewell(self) -> Request[bytes]:
         """The request that makes the node forget this feed."""
         return self._question(wire.CLOSING)
 
-    def _question(self, step: int) -> Request[bytes]:
-        rest = wire.QUESTION.pack(self.number, self._serial, step, self._scope, self._zxid)
+    def _question(self, previous: int) -> Request[bytes]:
+        rest = wire.QUESTION.pack(self.number, self._serial, previous, self._scope, self._zxid)
         part = (int(OpCode.FEED), encode_buffer(self.wire_path) + rest)
         return Request(NAME, self.path, part, _body)
 
@@ -131,17 +131,18 @@ class FeedCore(Inbox[Batch]):
 
         A session drops an answer after a timeout, and when it repeats the requests behind a write
         that was put off. What was pushed before the second answer is no newer than that.
+        A push that has overtaken its answer leaves a gap, so the feed asks again.
         """
         _, serial, flags, _, zxid = wire.PAGE_HEAD.unpack_from(page)
-        if serial == self._serial and self._is_live:
-            self._must_ask |= not flags & wire.LIVE
-            if zxid > self._zxid:
+        if serial == self._serial:
+            self._must_ask |= not (self._is_live and flags & wire.LIVE)
+            if self._is_live and zxid > self._zxid:
                 self._take_page(page)
 
     def _take_page(self, page: bytes) -> None:
         _, _, flags, scope, zxid = wire.PAGE_HEAD.unpack_from(page)
         has_synced, self._has_synced = self._has_synced, False
-        self._is_live = bool(flags & wire.LIVE)
+        self._is_live = bool(flags & wire.LIVE) and not self._must_ask
         self._must_ask |= not self._is_live
         if flags & wire.NOT_STARTED:
             self._due = _Due.START
@@ -158,14 +159,14 @@ class FeedCore(Inbox[Batch]):
         cursor = format_cursor(self._scope, self._zxid)
         if flags & wire.LOADING:
             if flags & wire.FIRST:
-                self._loaded, self._step = {}, 0
-            self._step += 1
+                self._loaded = {}
+            self._previous = self._serial
             for batch in batches:
                 self._merge(batch)
             if not flags & wire.LAST:
                 return
             batches = [Batch(self._loaded, cursor, is_reset=True)]
-            self._loaded, self._step = {}, 0
+            self._loaded, self._previous = {}, 0
         self.cursor = None
         self.items.extend(batches)
         self.cursor = cursor
