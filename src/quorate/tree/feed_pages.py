@@ -127,12 +127,14 @@ class Sight:
                 return False
         return True
 
-    def select(self, changes: list[Change], zxid: int, page_bytes: int) -> tuple[bytes, int] | None:
+    def select(
+        self, changes: list[Change], zxid: int, page_bytes: int, bytes_max: int
+    ) -> tuple[bytes, int] | None:
         """The entries of about a page of transactions after ``zxid``, and the zxid they reach.
 
-        Returns None if the reader must begin again.
+        Returns None if the reader must begin again, or if they exceed ``bytes_max``.
         """
-        entries: list[bytes] = []
+        seen: list[Change] = []
         reached, work = self._state.zxid, self._state.work
         work_end = work.left - 8 * page_bytes
         for position in range(first_after(changes, zxid), len(changes)):
@@ -145,26 +147,38 @@ class Sight:
             zxid = change.zxid
             page_bytes -= _PASSED_BYTES
             if self._sees(change):
-                if not change.entry:
-                    return None
-                entries.append(change.entry)
-                page_bytes -= len(change.entry)
-        return b"".join(entries), reached
+                seen.append(change)
+                page_bytes -= len(change.head) + len(change.data)
+        return _page_of(seen, reached, bytes_max)
 
-    def select_newest(self, changes: list[Change], zxid: int) -> tuple[bytes, int] | None:
+    def select_newest(
+        self, changes: list[Change], zxid: int, bytes_max: int
+    ) -> tuple[bytes, int] | None:
         """As ``select``, for a load. It must not fall behind, or it might never end."""
-        entries: dict[bytes, bytes] = {}
+        newest: dict[bytes, Change] = {}
         for change in changes[first_after(changes, zxid) :]:
             if self._sees(change):
-                if not change.entry:
+                if not change.head:
                     return None
-                entries[change.path] = change.entry
-        return b"".join(entries.values()), self._state.zxid
+                newest[change.path] = change
+        return _page_of(list(newest.values()), self._state.zxid, bytes_max)
 
     def _sees(self, change: Change) -> bool:
         self._state.work.left -= NAME_WORK
         is_inside = change.path.startswith(self._prefix) or change.path == self.top
         return is_inside and (not change.guards or self.passes(change.guards))
+
+
+def _page_of(changes: list[Change], zxid: int, bytes_max: int) -> tuple[bytes, int] | None:
+    """Nothing is copied for a page that cannot be sent, since many readers may ask for it."""
+    pieces: list[bytes] = []
+    for change in changes:
+        bytes_max -= len(change.head) + len(change.data)
+        if bytes_max < 0 or not change.head:
+            return None
+        pieces.append(change.head)
+        pieces.append(change.data)
+    return b"".join(pieces), zxid
 
 
 class Load:
@@ -193,7 +207,7 @@ class Load:
             if znode is None:
                 page_bytes -= _HIDDEN_BYTES
                 continue
-            entry = encode_entry(state.zxid, path, znode)
+            entry = b"".join(encode_entry(state.zxid, path, znode))
             if used_bytes and used_bytes + len(entry) > bytes_max:
                 self._next = path
                 break

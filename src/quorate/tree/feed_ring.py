@@ -28,7 +28,7 @@ LEVELS_MAX: Final = 100
 Guards: TypeAlias = tuple[tuple[int, Acl], ...]
 """The ACLs of a znode and its ancestors that are not open, each after the size of its path."""
 
-_CHANGE_BYTES: Final = 180  # the object, its zxid, and the heads of two byte strings
+_CHANGE_BYTES: Final = 220  # the object, its zxid, and the heads of three byte strings
 _GUARD_BYTES: Final = 100
 _DECODED_FACTOR: Final = 10  # of a policy or a map in memory to its encoded size
 _NO_STAT: Final = bytes(STAT.size)
@@ -36,16 +36,23 @@ _PACK_HEAD: Final = ENTRY_HEAD.pack
 
 
 class Change:
-    """A znode as a transaction has left it; without an ``entry``, its readers begin again."""
+    """A znode as a transaction has left it.
 
-    __slots__ = ("entry", "guards", "path", "size_bytes", "zxid")
+    Attributes:
+        head: its entry in a page, up to the data. Without one, its readers begin again.
+        data: the tree's own object. A small request, such as a setACL, must not copy a megabyte.
+    """
 
-    def __init__(self, zxid: int, path: bytes, entry: bytes, guards: Guards) -> None:
+    __slots__ = ("data", "guards", "head", "path", "size_bytes", "zxid")
+
+    def __init__(self, zxid: int, path: bytes, head: bytes, data: bytes, guards: Guards) -> None:
         self.zxid = zxid
         self.path = path
-        self.entry = entry
+        self.head = head
+        self.data = data
         self.guards = guards
-        self.size_bytes = _CHANGE_BYTES + len(path) + len(entry) + _GUARD_BYTES * len(guards)
+        own_bytes = len(path) + len(head) + len(data)
+        self.size_bytes = _CHANGE_BYTES + own_bytes + _GUARD_BYTES * len(guards)
 
 
 class Shift(Change):
@@ -53,8 +60,8 @@ class Shift(Change):
 
     __slots__ = ("old_guards", "old_policy", "old_shards")
 
-    def __init__(self, zxid: int, path: bytes, entry: bytes, guards: Guards) -> None:
-        super().__init__(zxid, path, entry, guards)
+    def __init__(self, zxid: int, path: bytes, head: bytes, data: bytes, guards: Guards) -> None:
+        super().__init__(zxid, path, head, data, guards)
         self.old_guards: Guards = ()
         self.old_policy: Policy | None = None
         self.old_shards: ShardMap | None = None
@@ -91,12 +98,12 @@ class Ring:
         """The change of a znode that has this ACL, or had it."""
         if _is_too_deep(path):
             above = b"/".join(path.split(b"/", LEVELS_MAX + 1)[:-1])
-            return Change(zxid, path, b"", self._guards_of(above, OPEN_ACL))
+            return Change(zxid, path, b"", b"", self._guards_of(above, OPEN_ACL))
         if is_deleted:
-            entry = _PACK_HEAD(zxid, len(path), -1) + _NO_STAT + path
+            head, data = _PACK_HEAD(zxid, len(path), -1) + _NO_STAT + path, b""
         else:
-            entry = encode_entry(zxid, path, self._znodes[path])
-        change = Change(zxid, path, entry, self._guards_of(path, acl))
+            head, data = encode_entry(zxid, path, self._znodes[path])
+        change = Change(zxid, path, head, data, self._guards_of(path, acl))
         if acl is not OPEN_ACL and not self._ends_with(acl):  # the tree may not keep this object
             change.size_bytes += acl_bytes(acl)
         return change
@@ -110,9 +117,9 @@ class Ring:
         """The change of a znode's ACL."""
         change = self.describe(zxid, path, new, is_deleted=False)
         change.size_bytes += acl_bytes(old)  # earlier changes below it keep that
-        if not change.entry or readers_in(old) == readers_in(new):
+        if not change.head or readers_in(old) == readers_in(new):
             return change
-        shift = Shift(zxid, path, change.entry, change.guards)
+        shift = Shift(zxid, path, change.head, change.data, change.guards)
         shift.old_guards = self._guards_of(path, old)
         shift.size_bytes = change.size_bytes + _GUARD_BYTES * len(shift.old_guards)
         return shift
@@ -141,21 +148,21 @@ class Ring:
 
     def note_policy(self, zxid: int, old: Policy, encoded_bytes: int) -> None:
         """The access policy is being replaced."""
-        shift = Shift(zxid, b"", b"", ())
+        shift = Shift(zxid, b"", b"", b"", ())
         shift.old_policy = old
         shift.size_bytes += _DECODED_FACTOR * encoded_bytes
         self.add(shift)
 
     def note_shards(self, zxid: int, old: ShardMap) -> None:
         """The shard map is being replaced."""
-        shift = Shift(zxid, b"", b"", ())
+        shift = Shift(zxid, b"", b"", b"", ())
         shift.old_shards = old
         shift.size_bytes += _DECODED_FACTOR * len(encode_map(old))
         self.add(shift)
 
     def note_repair(self, zxid: int, path: bytes) -> None:
         """The copies of an object may have differed, and a reader may have followed any of them."""
-        self.add(Change(zxid, path, b"", ()))
+        self.add(Change(zxid, path, b"", b"", ()))
 
     def clear(self, zxid: int) -> None:
         """This transaction changes znodes without events, so every reader must begin again."""
@@ -190,8 +197,11 @@ def first_after(changes: list[Change], zxid: int) -> int:
     return low
 
 
-def encode_entry(zxid: int, path: bytes, znode: Stored) -> bytes:
-    """A znode in a page. A small change of an object or a merging value could cost 1 MiB."""
+def encode_entry(zxid: int, path: bytes, znode: Stored) -> tuple[bytes, bytes]:
+    """A znode in a page: the head of its entry, and the data.
+
+    Objects and merging values have no data there, since each small change could cost 1 MiB.
+    """
     if isinstance(znode, ObjectZnode):  # ``encode_stat`` would encode its state, for the size
         versions = (znode.version, znode.cversion, znode.aversion)
         times = (znode.czxid, znode.mzxid, znode.ctime, znode.mtime)
@@ -200,7 +210,7 @@ def encode_entry(zxid: int, path: bytes, znode: Stored) -> bytes:
         data, stat = data_of(znode) or b"", encode_stat(znode)
         if data.startswith(MERGING_HEAD):
             data = b""
-    return b"%b%b%b%b" % (_PACK_HEAD(zxid, len(path), len(data)), stat, path, data)
+    return b"%b%b%b" % (_PACK_HEAD(zxid, len(path), len(data)), stat, path), data
 
 
 def _is_too_deep(path: bytes) -> bool:

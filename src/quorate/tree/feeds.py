@@ -197,10 +197,10 @@ class Feeds:
         if not (is_valid and reader.sight.can_continue(ring, reader.zxid)):
             selected = None
         elif reader.load is None:
-            selected = reader.sight.select(ring.changes, reader.zxid, page_bytes)
+            selected = reader.sight.select(ring.changes, reader.zxid, page_bytes, room_bytes)
         else:
-            selected = reader.sight.select_newest(ring.changes, reader.zxid)
-        if selected is None or len(selected[0]) > room_bytes:
+            selected = reader.sight.select_newest(ring.changes, reader.zxid, room_bytes)
+        if selected is None:
             self._begin_load(ring, reader)
             selected, flags = (b"", state.zxid), wire.FIRST
         entries, reader.zxid = selected
@@ -301,10 +301,10 @@ class Feeds:
         sight, since = reader.sight, max(reader.zxid, self._pushed_zxid)
         selected = None
         if self._may_push(reader) and sight.can_continue(ring, since):
-            selected = sight.select(changes, since, reader.window_bytes)
+            selected = sight.select(changes, since, reader.window_bytes, reader.window_bytes)
         sight.verdicts.clear()
         entries, reached = selected or (b"", -1)
-        if reached < self._state.zxid or len(entries) > reader.window_bytes:
+        if reached < self._state.zxid:
             self._release(reader)
         elif entries:
             reader.zxid = reached

@@ -432,6 +432,19 @@ async def test_long_acls_are_counted_and_judged_once_for_a_page(cluster, client,
     assert cluster.tree().watches.ring.size_bytes > 10 * 100 * 50
 
 
+@in_virtual_time()
+async def test_a_new_acl_copies_no_data(cluster, client):
+    """One request across groups may have 20,000 setACLs, and must not take 20 GB."""
+    await client.create("/r", bytes(1_000_000))
+    async with client.feed("/r") as feed:
+        await reset(feed)
+        await client.set_acl("/r", OPEN_ACL)
+        assert await change(feed) == {"/r": bytes(1_000_000)}
+    kept = cluster.tree().watches.ring.changes[-1]
+    assert kept.data is cluster.tree().state.find(b"/r").data
+    assert len(kept.head) < 100 < 1_000_000 < kept.size_bytes
+
+
 @in_virtual_time(objects=(register(Queue),))
 async def test_the_repair_of_an_object_resets_on_a_node_whose_copy_was_right(cluster, client):
     """The reader may have come from one whose copy was wrong."""

@@ -14,7 +14,7 @@ def zxids(feed):
 
 
 def page(flags, zxid):
-    entry = encode_entry(zxid, b"/a", Znode(b"", OPEN_ACL, zxid, 0, 0))
+    entry = b"".join(encode_entry(zxid, b"/a", Znode(b"", OPEN_ACL, zxid, 0, 0)))
     return wire.PAGE_HEAD.pack(0, 1, flags, wire.NO_SCOPE, zxid) + entry
 
 

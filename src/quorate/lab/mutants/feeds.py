@@ -164,9 +164,9 @@ def feed_ignores_a_later_login(*_: Any) -> None:
 
 
 @GROUP.mutant(Sight, "select_newest", _SOURCE)
-def feed_loads_without_changes(original: Any, self: Sight, _changes: Any, zxid: int) -> Any:
+def feed_loads_without_changes(original: Any, self: Sight, _changes: Any, *rest: int) -> Any:
     """Each page of a load also has the changes since the one before."""
-    return original(self, [], zxid)
+    return original(self, [], *rest)
 
 
 @GROUP.mutant(Load, "_leave_hidden_parents", _SOURCE)
