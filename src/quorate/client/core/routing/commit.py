@@ -194,7 +194,7 @@ class Committer:
         Otherwise dry-run the home's operations if an error of theirs would be the one to report.
         """
         parts, forgets, role = attempt.of(txn.home), [], Role.COMMIT
-        is_acl = parts[0].opcode == OpCode.SET_ACL  # a multi cannot contain setACL
+        is_acl = parts[-1].opcode == OpCode.SET_ACL  # a multi cannot contain setACL
         if not (attempt.others or is_acl):  # a multi may wait, so it needs the main session
             request, role = messages.multi(parts, due_ms), Role.MAIN
         elif attempt.are_all_prepared():

@@ -17,7 +17,8 @@ from quorate.client.errors import Moved, error_of, shown_path
 from quorate.client.values import Stat
 from quorate.errors import UsageError
 from quorate.protocol.groups import ANY_ZXID, TRANSACTION_GROUPS_MAX
-from quorate.protocol.jute import INT, Reader
+from quorate.protocol.integers import int32_at
+from quorate.protocol.jute import INT, LONG, Reader
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, OpCode
 
@@ -58,15 +59,19 @@ def _deletes_shared_path(shards: ShardMap, request: Request[Any]) -> bool:
     return shards.is_shared(messages.path_of(delete))
 
 
-def _without_czxid(body: bytes) -> bytes:
-    """A setACL as a part, which ends at its version. A znode that was made anew is not spread."""
+def _split_set_acl(body: bytes) -> tuple[bytes, int]:
+    """A setACL as a part, which ends at its version, and the data version that it requires.
+
+    Its czxid needs no check, since a znode that was made anew is not spread.
+    """
     reader = Reader(body)
     reader.string()
     for _ in range(reader.int32()):
         reader.int32()
         reader.buffer()
         reader.buffer()
-    return body[: reader.at + INT.size]
+    end = reader.at + INT.size
+    return body[:end], int32_at(body, end + LONG.size) if len(body) > end else ANY_VERSION
 
 
 class Procedures:
@@ -181,10 +186,13 @@ class Procedures:
                 )
 
     def _set_acl(self, request: Request[Any]) -> Procedure[Stat]:
-        """Set a spread path's ACL in all groups atomically; only its owner checks the version."""
+        """Set a spread path's ACL in all groups atomically; only its owner checks versions."""
         wire_path, blind = messages.path_of(request), messages.copy_of(request, None)
         owners = messages.copy_of(request, None)
-        owners.body = _without_czxid(request.body)
+        owners.body, data_version = _split_set_acl(request.body)
+        guards: list[Request[Any]] = [owners]
+        if data_version != ANY_VERSION:  # first, because the new ACL may take READ away
+            guards.insert(0, requests.check(wire_path, request.path, data_version))
         blind.body = owners.body[:-4] + INT.pack(ANY_VERSION)
 
         def split() -> Procedure[list[Part]]:
@@ -193,7 +201,7 @@ class Procedures:
                 raise UsageError("it is no longer spread")
             owner, groups = self._group_of(request), self._context.shards.groups
             others = [Part(group, blind) for group in groups if group != owner]
-            return [Part(owner, owners, is_guard=True), *others]  # which makes it the home
+            return [Part(owner, each, is_guard=True) for each in guards] + others  # so it is home
 
         try:
             results = yield from self._committer.commit(request, split)
