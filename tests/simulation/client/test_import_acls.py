@@ -110,6 +110,27 @@ async def test_a_value_that_is_written_meanwhile_gets_no_further_readers(cluster
     assert "during the import" in report.rest["/app"]
 
 
+@pytest.mark.parametrize("is_written", [False, True])
+@in_virtual_time(groups=2)
+async def test_the_same_holds_for_a_spread_path(cluster, client, is_written):
+    """Its ACL is replaced by a transaction across groups."""
+    saved, set_acl = await replaced(cluster, client, OPEN_ACL, OPEN_ACL, b"secret"), Writer._set_acl
+    await client.spread("/app")
+    await client.set_acl("/app", [entry("app")])
+
+    async def late(writer, *given):
+        if is_written:
+            await writer.client.set("/app", b"private")
+        return await set_acl(writer, *given)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Writer, "_set_acl", late)
+        report = await bring(cluster, saved, user="app", overwrites=True)
+    assert (report.different, report.overwritten) == (is_written, not is_written)
+    acls = {cluster.tree(n).state.znodes.shown(b"/app").acl.entries for n in (1, 2)}
+    assert acls == {(entry("app"),) if is_written else OPEN_ACL}
+
+
 @in_virtual_time(replica={"level_max": 2})
 async def test_no_acl_is_replaced_where_the_nodes_cannot_tell_znodes_apart(cluster, client):
     """The data stays too."""
@@ -139,6 +160,32 @@ async def test_no_child_blocks_the_counter_of_an_unreadable_parent(cluster, clie
     for is_dry in (True, False):
         assert (await bring(cluster, saved, name, is_dry=is_dry)).failed == (not is_admin)
     assert (await client.create("/app/n-", sequential=True) > name) == is_admin
+
+
+@pytest.mark.parametrize("scheme", ["digest", "sasl"])
+@in_virtual_time(**WITH_OPERATOR)
+async def test_nothing_is_lent_to_a_certificate_beside_a_login(cluster, client, scheme):
+    """Other teams may have the same certificate."""
+    own = entry("ann") if scheme == "digest" else AclEntry(Permission.ALL, "sasl", "ann")
+    await client.create("/app/k", make_parents=True)
+    await client.set_acl("/app", [entry("app")])
+    saved, whoami, seen = backup(cluster), quorate.Client.whoami, set()
+    await wipe(cluster)
+
+    async def with_certificate(importer):
+        await importer.sync("/")
+        session = cluster.tree().sessions[importer.session.id]
+        session.identities += (("x509", "CN=everybody"), (own.scheme, own.id))
+        return await whoami(importer)
+
+    def look(*_):
+        seen.update(contents(cluster).get(b"/app", (b"", ()))[1])
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(quorate.Client, "whoami", with_certificate)
+        assert (await bring(cluster, saved, user="ann", on_progress=look)).created == 2
+    assert seen == {entry("app"), LOAN_BEGIN, own, LOAN_END}
+    assert set(await client.children("/")) == {"app", "zookeeper"}
 
 
 @in_virtual_time(**WITH_OPERATOR)

@@ -19,6 +19,9 @@ from quorate.tree.acl import is_named
 
 Entries: TypeAlias = tuple[AclEntry, ...]
 
+ALL_LOGINS: Final = AclEntry(Permission.ALL, "auth", "")
+"""It stands for a certificate too, which other teams may share."""
+
 _WORLD: Final = ("world", "anyone")
 _READING: Final = Permission.READ | Permission.ADMIN  # with ADMIN, a client can give itself READ
 
@@ -37,8 +40,10 @@ def lent(acl: Entries, needed: int, identities: Sequence[tuple[str, str]]) -> En
             needed &= ~int(each.permissions)
     if not needed or "super" in mine:
         return acl
-    if mine.keys() & {"digest", "sasl", "x509"}:
-        return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, "auth", ""), LOAN_END)
+    if "sasl" in mine:
+        return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, "sasl", mine["sasl"]), LOAN_END)
+    if mine.keys() & {"digest", "x509"}:
+        return (*acl, LOAN_BEGIN, ALL_LOGINS, LOAN_END)
     if "ip" in mine and _WORLD in _readers(acl):
         return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, "ip", mine["ip"]), LOAN_END)
     raise NoAuth("its ACL would shut this client out; log in with --auth")
