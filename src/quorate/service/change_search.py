@@ -28,6 +28,7 @@ LARGEST: Final = 10
 
 DELETED: Final = "deleted"
 CREATED: Final = "created"
+MOVED: Final = "moved"
 HARMFUL: Final = (DELETED, "changed", "acl")
 """The kinds that an import from a backup undoes."""
 _KINDS: Final = {
@@ -64,11 +65,14 @@ class Findings:
 
     Attributes:
         total: the number of series, with those that were dropped.
+        has_moves: some of the subtree has been in another group.
     """
 
     def __init__(self, top: bytes) -> None:
         self.top = top
         self.total = 0
+        self.has_moves = False
+        self._moves: dict[bytes, tuple[int, int]] = {}  # index and date of recent ones, by path
         self._open: dict[tuple[str, int], Series] = {}  # the least recently changed is first
         self._ended: dict[str, list[Series]] = {}
         self._of_entry: list[tuple[str, bytes, int, Identities]] = []
@@ -85,12 +89,16 @@ class Findings:
             if abs(date_ms - self._open[key].last_ms) <= PAUSE_MS:
                 break
             self._end(self._open.pop(key))
+        if self._moves:
+            moves = self._moves.items()
+            self._moves = {path: it for path, it in moves if abs(date_ms - it[1]) <= PAUSE_MS}
         for kind, path, session_id, identities in self._of_entry:
             series = self._open.pop((kind, session_id), None)
             if series is None:
                 self.total += 1
                 series = Series(self.total, kind, path, session_id, identities)
                 series.first_index, series.first_ms = index, date_ms
+            self._follow_moves(series, path, index, date_ms)
             series.count += 1
             series.last_index, series.last_ms = index, date_ms
             while not is_within(path, series.path):
@@ -101,6 +109,18 @@ class Findings:
             else:
                 self._open[kind, session_id] = series
         self._of_entry.clear()
+
+    def _follow_moves(self, series: Series, path: bytes, index: int, date_ms: int) -> None:
+        """A recursive delete empties a placed path in its group, and then moves it to its parent's.
+
+        So the delete begins before that move. Afterwards, no map says that a part was elsewhere.
+        """
+        if series.kind == MOVED:
+            self.has_moves = True
+            self._moves.setdefault(path, (index, date_ms))
+        elif series.kind == DELETED and path in self._moves:
+            first = series.first_index, series.first_ms
+            series.first_index, series.first_ms = min(first, self._moves[path])
 
     def finish(self) -> list[Series]:
         """The series that were kept, oldest first."""
@@ -120,7 +140,8 @@ def evident_mistake(found: list[Series]) -> Series | None:
     """The series to undo, if only one can be meant. A wrong guess would bring back stale data.
 
     That is the only harmful one, or a delete of the searched path after all the others. One that
-    overlaps with other work may have begun as routine.
+    overlaps with other work may have begun as routine. One that follows an unfinished delete by
+    its session may be the rest of that, after a stall.
     """
     harmful = [each for each in found if each.kind in HARMFUL]
     if not harmful:
@@ -129,6 +150,9 @@ def evident_mistake(found: list[Series]) -> Series | None:
     for each in found:
         overlaps = each.first_index <= last.last_index and each.last_index >= last.first_index
         if each is not last and overlaps and (each.kind == CREATED or each.kind in HARMFUL):
+            return None
+        is_unfinished = each.kind == DELETED and not each.has_top
+        if each is not last and is_unfinished and each.session_id == last.session_id:
             return None
     return last if len(harmful) == 1 or (last.kind == DELETED and last.has_top) else None
 
@@ -251,4 +275,4 @@ class SearchedTree(AuditingTree):
                 findings.add("acl", path, session_id, identities)
             elif operation == "hand_over":
                 moved = findings.top if is_within(findings.top, path) else path
-                findings.add("moved", moved, session_id, identities)
+                findings.add(MOVED, moved, session_id, identities)

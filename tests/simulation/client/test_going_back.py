@@ -14,13 +14,14 @@ from types import SimpleNamespace
 import pytest
 
 from quorate import OPEN_ACL
+from quorate.cli.importing.subtree import read_subtree
 from quorate.cli.snapshot import files
 from quorate.client.errors import QuorateError
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError
 from quorate.lab.simulation.model import host
 from quorate.objects.classes import register
-from quorate.service.change_search import LARGEST, NEWEST, Findings
+from quorate.service.change_search import LARGEST, NEWEST, PAUSE_MS, Findings, evident_mistake
 from quorate.service.server import ServerSettings
 from quorate.storage.backup import read_backup
 from support.rewinds import ARCHIVING, answer, invoke
@@ -275,6 +276,30 @@ async def test_each_group_shows_its_part_of_a_transaction(cluster, client, tmp_p
     assert found[-1]["change"] == "moved"
 
 
+@pytest.mark.parametrize("is_spread", [False, True])
+@in_virtual_time(groups=2)
+async def test_a_delete_begins_before_the_move_that_it_causes(cluster, client, tmp_path, is_spread):
+    """So the rewound backup knows that another group had a part, and the import says so."""
+    await client.create("/shop")
+    await (client.spread("/shop/orders") if is_spread else client.place("/shop/orders", group=2))
+    for number in range(20):
+        await client.create(f"/shop/orders/{number}")
+        if b"/shop/orders/%d" % number in cluster.tree(1).znodes:
+            await client.delete(f"/shop/orders/{number}")
+    await asyncio.sleep(3)
+    await client.delete("/shop", recursive=True)
+    data = await copy_of(cluster.leader(1), tmp_path / "data")
+    rows = answer("log", "find", data, "/shop")["changes"]
+    rewind(
+        [it for it in rows if it["change"] == "deleted"][-1]["until"],
+        "",
+        log=data,
+        to=data / "../q",
+    )
+    assert read_subtree(tmp_path / "q", "/shop", lambda _: None).lacks == [2]
+    assert "another group" in invoke("log", "find", data, "/shop/orders/1").stderr
+
+
 @in_virtual_time()
 async def test_the_advice_names_an_entry_only_if_one_row_can_be_meant(cluster, client, tmp_path):
     """Released locks are no deletes, and neither an old delete nor routine work is guessed at."""
@@ -297,6 +322,16 @@ async def test_the_advice_names_an_entry_only_if_one_row_can_be_meant(cluster, c
     for path, until in (("/locks/", before), ("/set", "N"), ("/queue", "N")):
         assert f"--until {until} --to" in invoke("log", "find", data, path).stdout
     assert "rewind" not in invoke("log", "find", data, "/new").stdout
+
+
+def test_a_delete_that_has_stalled_is_not_taken_for_its_last_row():
+    """A rewind to that row would bring back only the znodes that were deleted last."""
+    findings = Findings(b"/r")
+    for index, path in enumerate((b"/r/a", b"/r"), 1):
+        findings.add("deleted", path, 7, ())
+        findings.end_entry(index, 2 * PAUSE_MS * index)
+    rows = findings.finish()
+    assert (len(rows), evident_mistake(rows)) == (2, None)
 
 
 def test_routine_deletes_do_not_hide_a_large_one():

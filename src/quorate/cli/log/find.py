@@ -134,10 +134,12 @@ class _Search:
                 _range(base.meta.index + 1, rewind.index, base.date_ms, rewind.date_ms)
             )
         group = rewind.tree.state.group
-        if group is not None and {*group.shards.groups_within(findings.top)} != {group.number}:
+        if group is not None and (
+            findings.has_moves or {*group.shards.groups_within(findings.top)} != {group.number}
+        ):
             past.warn(
                 f"this log shows only what group {group.number} owned at each time; another group "
-                "owns some or all of the path now, so search its log too"
+                "has owned some or all of the path, so search the logs of the others too"
             )
         return rewind.has_arrived
 
