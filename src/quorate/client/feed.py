@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import weakref
+from contextlib import suppress
 from typing import Self
 
 from quorate.client.core.feed import FeedCore
@@ -66,7 +67,8 @@ class Feed:
 
     async def __aenter__(self) -> Self:
         try:
-            await self._engine.wait_for_feed(self._core, None, for_batch=False)
+            with suppress(ClientClosed):  # a shutdown; the iteration then ends at once
+                await self._engine.wait_for_feed(self._core, None, for_batch=False)
         except BaseException:
             await self.close()
             raise

@@ -89,14 +89,14 @@ async def wait(driver: Driver, feed: FeedCore, due_ms: int | None, for_batch: bo
     host = driver.feeds = driver.feeds or FeedHost(driver)
     if not (feed.number or feed.is_over):
         host.add(feed)
+    feed.resume()
     while feed.is_over or not (feed.items if for_batch else feed.is_confirmed):
         if feed.is_over or driver.front.is_closing:
             reason = f"{where_of(NAME, feed.path)}: the feed or its client is closed"
             raise copy(driver.front.failure) or ClientClosed(reason)
         host.advance(feed)
         if feed.failure is not None:
-            failure, feed.failure = feed.failure, None
-            raise failure
+            raise feed.tell_failure()
         if not await driver.wait_for_wake(feed, due_ms):
             reason = f"{where_of(NAME, feed.path)}: no batch came within timeout_ms"
             if driver.front.state is State.CONNECTED:

@@ -470,6 +470,36 @@ async def test_a_feed_that_begins_in_an_outage_waits(cluster):
     await client.close()
 
 
+@in_virtual_time()
+async def test_a_shutdown_ends_a_feed_that_has_reached_no_node(cluster):
+    """As quietly as one that has."""
+
+    async def follow():
+        async with client.feed("/r") as feed:
+            return [batch async for batch in feed]
+
+    with cluster.stop():
+        client = await cluster.connect(wait=False)
+        reader = asyncio.create_task(follow())
+        await asyncio.sleep(1)
+        await client.close()
+        assert await reader == []
+
+
+@in_virtual_time()
+async def test_a_refusal_is_raised_only_while_it_holds(cluster, ann, bob):
+    """Also if the client has connected again since the first one."""
+    await ann.authenticate("digest", "ann:secret")
+    await ann.create("/r", acl=CREATOR_ACL)
+    feed = bob.feed("/r")
+    with pytest.raises(quorate.NoAuth):
+        await feed.next()
+    cluster.disconnect(bob)
+    await asyncio.sleep(1)
+    await ann.set_acl("/r", OPEN_ACL)
+    assert await reset(feed) == {"/r": b""}
+
+
 @in_virtual_time(replica={"level_max": 2})
 async def test_feeds_wait_for_the_upgrade_of_all_members(cluster, client):
     """Until then they leave no trace that an older member could not read."""

@@ -50,7 +50,7 @@ class FeedCore(Inbox[Batch]):
         cursor: that of the last page that has ended a transaction or a load. It is None while
             batches are appended, for a reader in another thread.
         has_asked, is_confirmed: a node may know the feed; one has sent a page.
-        failure: ends the feed's requests until the reader has taken it.
+        failure: ends the feed's requests until the reader has had it, and waits again.
     """
 
     def __init__(self, wire_path: bytes, prefix_size: int, path: str, after: str | None) -> None:
@@ -69,7 +69,18 @@ class FeedCore(Inbox[Batch]):
         self._loaded: dict[str, Znode | None] = {}
         self._due = _Due.PAGE
         self._must_ask = True
-        self._is_asking = self._is_live = self._has_synced = False
+        self._is_asking = self._is_live = self._has_synced = self._is_told = False
+
+    def tell_failure(self) -> QuorateError:
+        """The failure, for the reader."""
+        assert self.failure is not None
+        self._is_told = True
+        return self.failure
+
+    def resume(self) -> None:
+        """The reader waits again. Asking earlier could give it a refusal that no longer holds."""
+        if self._is_told:
+            self.failure, self._is_told = None, False
 
     def interrupt(self) -> None:
         """The node may have forgotten this feed, or another one may be asked from now on."""

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import weakref
+from contextlib import suppress
 from typing import Self
 
 from quorate.client.core.feed import FeedCore
@@ -67,7 +68,8 @@ class Feed:
 
     def __enter__(self) -> Self:
         try:
-            self._engine.wait_for_feed(self._core, None, for_batch=False)
+            with suppress(ClientClosed):  # a shutdown; the iteration then ends at once
+                self._engine.wait_for_feed(self._core, None, for_batch=False)
         except BaseException:
             self.close()
             raise
