@@ -5,12 +5,12 @@
 
 from __future__ import annotations
 
+import posixpath
 from contextlib import suppress
 
-from quorate.cli.own_digests import own_digests
 from quorate.client import CREATOR_ACL, AclEntry, Client, Permission
 from quorate.client.actor_host import logger
-from quorate.client.errors import NoNode
+from quorate.client.errors import NoAuth, NoNode
 from quorate.protocol.actor_layout import ROOT
 
 
@@ -31,6 +31,20 @@ async def private_acl(client: Client) -> list[AclEntry]:
         return [AclEntry(Permission.ALL, "sasl", identities["sasl"])]
     if "x509" not in identities:
         return list(CREATOR_ACL)
-    name = f"{identities['digest']}:"
-    own = [each for each in existing if each.scheme == "digest" and each.id.startswith(name)]
-    return own or await own_digests(Client(client._engine), client._root + ROOT)  # noqa: SLF001
+    own = [each for each in existing if each.id.startswith(f"{identities['digest']}:")]
+    return [each for each in own or await _creator_entries(client) if each.scheme == "digest"]
+
+
+async def _creator_entries(client: Client) -> list[AclEntry]:
+    """Have the nodes expand ``CREATOR_ACL``, since only they know their ``digest_algorithm``."""
+    whole, parent = Client(client._engine), client._root + ROOT  # noqa: SLF001
+    while not await whole.exists(parent):
+        parent = posixpath.dirname(parent)
+    prefix = posixpath.join(parent, ".login-")
+    path = await whole.create(prefix, acl=CREATOR_ACL, ephemeral=True, sequential=True)
+    entries, stat = await whole.get_acl(path)
+    with suppress(NoAuth):  # it ends with the session
+        await whole.delete(path)
+    if stat.aversion or stat.czxid != path.stat.czxid:
+        raise NoAuth(f"another client has changed {path}, which was to show this login; try again")
+    return list(entries)

@@ -395,11 +395,13 @@ def _only_in_groups(_request: Request, _: Reader) -> bytes:
     raise Refused(ErrorCode.UNIMPLEMENTED)
 
 
-def _who_am_i(request: Request, _: Reader) -> bytes:
+def _who_am_i(request: Request, reader: Reader) -> bytes:
+    """Quorate's client may append a byte, to get its digests as an ACL names them."""
+    hides_hashes = reader.at >= reader.end or not is_own_session(request.session.password)
     identities = without_notes(request.session.identities)
     parts = [INT.pack(len(identities))]
     for scheme, id_ in identities:
-        user = id_.partition(":")[0] if scheme == "digest" else id_
+        user = id_.partition(":")[0] if scheme == "digest" and hides_hashes else id_
         parts += (encode_buffer(scheme.encode()), encode_buffer(user.encode()))
     return request.reply(*parts)
 

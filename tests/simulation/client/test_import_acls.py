@@ -169,23 +169,29 @@ async def test_nothing_is_lent_to_a_certificate_beside_a_login(cluster, client, 
     own = entry("ann") if scheme == "digest" else AclEntry(Permission.ALL, "sasl", "ann")
     await client.create("/app/k", make_parents=True)
     await client.set_acl("/app", [entry("app")])
-    saved, whoami, seen = backup(cluster), quorate.Client.whoami, set()
+    saved, run, seen = backup(cluster), Writer.run, set()
     await wipe(cluster)
 
-    async def with_certificate(importer):
-        await importer.sync("/")
-        session = cluster.tree().sessions[importer.session.id]
+    async def with_certificate(writer):
+        session = cluster.tree().sessions[writer.client.session.id]
         session.identities += (("x509", "CN=everybody"), (own.scheme, own.id))
-        return await whoami(importer)
+        await run(writer)
 
     def look(*_):
         seen.update(contents(cluster).get(b"/app", (b"", ()))[1])
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(quorate.Client, "whoami", with_certificate)
+        patch.setattr(Writer, "run", with_certificate)
         assert (await bring(cluster, saved, user="ann", on_progress=look)).created == 2
     assert seen == {entry("app"), LOAN_BEGIN, own, LOAN_END}
-    assert set(await client.children("/")) == {"app", "zookeeper"}
+
+
+def test_an_older_node_lends_nothing_to_a_certificate_either():
+    """It shows no hash, so only ``auth`` could name the login."""
+    acl, ann = (entry("app"),), ("digest", "ann")
+    assert loans.lent(acl, Permission.CREATE, [ann])[2].scheme == "auth"
+    with pytest.raises(quorate.NoAuth, match="upgrade"):
+        loans.lent(acl, Permission.CREATE, [ann, ("x509", "CN=everybody")])
 
 
 @in_virtual_time(**WITH_OPERATOR)

@@ -5,7 +5,18 @@ from contextlib import contextmanager
 
 import pytest
 
-from quorate import CREATOR_ACL, AuthFailed, EventKind, Sasl, State
+from quorate import (
+    CREATOR_ACL,
+    OPEN_ACL,
+    AclEntry,
+    AuthFailed,
+    Client,
+    EventKind,
+    NoAuth,
+    Sasl,
+    State,
+)
+from quorate.cli import private_actors
 from quorate.client.errors import ClientClosed
 from quorate.node.security.sasl_users import UsersFile
 from support.virtual_time import in_virtual_time, until
@@ -250,3 +261,25 @@ async def test_a_login_and_the_close_may_time_out_together(cluster):
         await client.close()
         with pytest.raises(ClientClosed):
             await login
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+@in_virtual_time()
+async def test_private_actors_take_no_login_that_another_client_has_put_there(
+    ann, bob, monkeypatch, is_replaced
+):
+    """A worker learns its digest from the ACL of a znode that it has just created."""
+    await ann.authenticate("digest", "ann:secret")
+    get_acl, bobs = Client.get_acl, [AclEntry.digest("bob", "x"), *OPEN_ACL]
+
+    async def overtaken(client, path):
+        if is_replaced:
+            await bob.delete(path)
+            await bob.create(path, acl=bobs)
+        else:  # as a client with the same certificate could
+            await ann.set_acl(path, bobs)
+        return await get_acl(client, path)
+
+    monkeypatch.setattr(Client, "get_acl", overtaken)
+    with pytest.raises(NoAuth, match="another client"):
+        await private_actors._creator_entries(ann)

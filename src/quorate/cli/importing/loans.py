@@ -19,17 +19,12 @@ from quorate.tree.acl import is_named
 
 Entries: TypeAlias = tuple[AclEntry, ...]
 
-ALL_LOGINS: Final = AclEntry(Permission.ALL, "auth", "")
-"""It stands for a certificate too, which other teams may share."""
-
 _WORLD: Final = ("world", "anyone")
 _READING: Final = Permission.READ | Permission.ADMIN  # with ADMIN, a client can give itself READ
 
 
 def lent(acl: Entries, needed: int, identities: Sequence[tuple[str, str]]) -> Entries:
     """This ACL, with a loan unless the importer is sure to have the ``needed`` permissions.
-
-    ``whoami`` shows no hash, so a digest never makes it sure.
 
     Raises:
         NoAuth: it would need a loan on a secret, and has no login.
@@ -40,12 +35,20 @@ def lent(acl: Entries, needed: int, identities: Sequence[tuple[str, str]]) -> En
             needed &= ~int(each.permissions)
     if not needed or "super" in mine:
         return acl
-    if "sasl" in mine:
-        return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, "sasl", mine["sasl"]), LOAN_END)
-    if mine.keys() & {"digest", "x509"}:
-        return (*acl, LOAN_BEGIN, ALL_LOGINS, LOAN_END)
+    return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, *_borrower(acl, mine)), LOAN_END)
+
+
+def _borrower(acl: Entries, mine: dict[str, str]) -> tuple[str, str]:
+    """The narrowest identity: other teams may have the same certificate, or the same address."""
+    if "sasl" not in mine and "digest" in mine and ":" not in mine["digest"]:  # an older node
+        if "x509" in mine:  # ``auth`` would include it
+            raise NoAuth("its ACL would shut this client out; upgrade the nodes, or use SASL")
+        return "auth", ""
+    for scheme in ("sasl", "digest", "x509"):
+        if scheme in mine:
+            return scheme, mine[scheme]
     if "ip" in mine and _WORLD in _readers(acl):
-        return (*acl, LOAN_BEGIN, AclEntry(Permission.ALL, "ip", mine["ip"]), LOAN_END)
+        return "ip", mine["ip"]
     raise NoAuth("its ACL would shut this client out; log in with --auth")
 
 

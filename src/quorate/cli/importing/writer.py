@@ -26,10 +26,9 @@ from quorate.cli.importing.object_requests import (
     require_level_3,
     saved_state,
 )
-from quorate.cli.own_digests import own_digests
 from quorate.client import BadVersion, Client, NoAuth, NodeExists, NoNode, Permission, Unsupported
 from quorate.client.core import requests
-from quorate.client.values import LOAN_BEGIN, LOAN_END, AclEntry, Stat, without_loan
+from quorate.client.values import Stat, without_loan
 from quorate.errors import Refused, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import RECIPE_MODE
@@ -81,7 +80,6 @@ class Writer:
     awaits_overwrite: bool = False
     _items: dict[str, Item] = field(default_factory=dict)
     _identities: list[tuple[str, str]] = field(default_factory=list)
-    _digests: list[AclEntry] = field(default_factory=list)
     _placed: set[str] = field(default_factory=set)  # their children can follow
     _uncounted: set[str] = field(default_factory=set)  # their counters may be too low
     _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -89,7 +87,7 @@ class Writer:
     async def run(self) -> None:
         """Copy all that the cluster takes; raises ``QuorateError`` if that stops answering."""
         self._items = {item.path: item for level in self.plan.levels for item in level}
-        self._identities = await self.client.whoami()
+        self._identities = await self._send(requests.whoami(with_hashes=True))
         for level in self.plan.levels:
             batch, size_bytes = [], 0
             for item in level:
@@ -136,7 +134,7 @@ class Writer:
     async def _create(self, item: Item) -> None:
         if item.is_unknown:
             raise Refused("another group owned it; import that group's backup first, or create it")
-        path, acl = item.path, await self._acl_for(item)
+        path, acl = item.path, self._acl_for(item)
         if parent_of(path) in self._uncounted and choices.is_numbered(path):
             raise NoAuth("its parent's sequence counter must be raised; that needs ADMIN there")
         if item.object is not None:
@@ -171,19 +169,9 @@ class Writer:
     def _send(self, request: requests.Request[Any]) -> Awaitable[Any]:
         return self.client._call(request, None)  # noqa: SLF001
 
-    async def _acl_for(self, item: Item) -> loans.Entries:
+    def _acl_for(self, item: Item) -> loans.Entries:
         needed = Permission.CREATE * item.has_children | Permission.ADMIN * bool(item.counter)
-        return await self._lent(item.path, item.acl, int(needed))
-
-    async def _lent(self, path: str, acl: loans.Entries, needed: int) -> loans.Entries:
-        """``loans.lent``, but not to the certificate of an importer that has a login too."""
-        found = loans.lent(acl, needed, self._identities)
-        has_both = dict(self._identities).keys() >= {"digest", "x509"}
-        if self.is_dry or not has_both or loans.ALL_LOGINS not in found:
-            return found
-        async with self._turn:
-            self._digests = self._digests or await own_digests(self.client, parent_of(path) or "/")
-        return (*acl, LOAN_BEGIN, *self._digests, LOAN_END)
+        return loans.lent(item.acl, int(needed), self._identities)
 
     async def _raise_counter(self, item: Item) -> None:
         if item.counter:
@@ -262,11 +250,11 @@ class Writer:
         if "data" in parts and loans.hides_more(item.acl, present.acl):
             # While the data changes, only those may read who may read both values.
             needed = Permission.READ | Permission.WRITE | Permission.ADMIN
-            acl = await self._lent(path, loans.narrowed(item.acl, present.acl), needed)
+            acl = loans.lent(loans.narrowed(item.acl, present.acl), needed, self._identities)
             stat = await self._set_acl(path, acl, stat)
             try:
                 await self._set_data(item, present)
-            except (Refused, UsageError):  # as if the import had not touched the znode
+            except (Refused, UsageError):  # the data that stays keeps its readers
                 await self._set_acl(path, present.acl, stat)
                 raise
         elif "data" in parts:
@@ -275,8 +263,7 @@ class Writer:
             # Further readers must not get a value that somebody has written meanwhile.
             version = next_version(present.stat.version) if "data" in parts else stat.version
             is_wider = loans.hides_more(present.acl, item.acl)
-            acl = await self._acl_for(item)
-            await self._set_acl(path, acl, stat, version if is_wider else -1)
+            await self._set_acl(path, self._acl_for(item), stat, version if is_wider else -1)
 
     async def _set_data(self, item: Item, present: Present) -> None:
         if item.object is not None:

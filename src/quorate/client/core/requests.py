@@ -424,9 +424,12 @@ def ephemerals(wire_path: bytes, path: str) -> Request[list[str]]:
     return Request("ephemerals", path, part, _names)
 
 
-def whoami() -> Request[list[tuple[str, str]]]:
-    """Build a request for this connection's authenticated identities, as (scheme, id)."""
-    return Request("whoami", "", wire.Part(OpCode.WHO_AM_I, b""), _identities)
+def whoami(*, with_hashes: bool = False) -> Request[list[tuple[str, str]]]:
+    """Build a request for this connection's authenticated identities, as (scheme, id).
+
+    ZooKeeper and earlier releases ignore ``with_hashes``, and give only the name of a digest.
+    """
+    return Request("whoami", "", wire.Part(OpCode.WHO_AM_I, b"\1" * with_hashes), _identities)
 
 
 def sync(wire_path: bytes, path: str) -> Request[None]:
