@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from quorate.objects.host import Host
-from quorate.protocol.shards import is_within
+from quorate.protocol.shards import ShardMap, is_within
 from quorate.protocol.zookeeper import EventType
 from quorate.service.audit_trail import AuditingTree
 from quorate.tree.acl import Acl, Identities
@@ -22,6 +22,8 @@ from quorate.tree.watch_events import NullWatches
 
 PAUSE_MS: Final = 2_000
 """A longer pause ends a series."""
+RETURN_MS: Final = 60_000
+"""So long a delete may stall after the move that it has caused."""
 NEWEST: Final = 20
 LARGEST: Final = 10
 """So many series of each kind are kept: routine changes must not hide a large delete."""
@@ -72,7 +74,8 @@ class Findings:
         self.top = top
         self.total = 0
         self.has_moves = False
-        self._moves: dict[bytes, tuple[int, int]] = {}  # index and date of recent ones, by path
+        self._returned: list[bytes] = []
+        self._returns: dict[bytes, tuple[int, int]] = {}  # index and date of the recent ones
         self._open: dict[tuple[str, int], Series] = {}  # the least recently changed is first
         self._ended: dict[str, list[Series]] = {}
         self._of_entry: list[tuple[str, bytes, int, Identities]] = []
@@ -89,16 +92,18 @@ class Findings:
             if abs(date_ms - self._open[key].last_ms) <= PAUSE_MS:
                 break
             self._end(self._open.pop(key))
-        if self._moves:
-            moves = self._moves.items()
-            self._moves = {path: it for path, it in moves if abs(date_ms - it[1]) <= PAUSE_MS}
+        if self._returns or self._returned:
+            self._date_returns(index, date_ms)
         for kind, path, session_id, identities in self._of_entry:
             series = self._open.pop((kind, session_id), None)
             if series is None:
                 self.total += 1
                 series = Series(self.total, kind, path, session_id, identities)
                 series.first_index, series.first_ms = index, date_ms
-            self._follow_moves(series, path, index, date_ms)
+            if kind == DELETED and path in self._returns:
+                first = series.first_index, series.first_ms
+                series.first_index, series.first_ms = min(first, self._returns.pop(path))
+            self.has_moves |= kind == MOVED
             series.count += 1
             series.last_index, series.last_ms = index, date_ms
             while not is_within(path, series.path):
@@ -110,17 +115,19 @@ class Findings:
                 self._open[kind, session_id] = series
         self._of_entry.clear()
 
-    def _follow_moves(self, series: Series, path: bytes, index: int, date_ms: int) -> None:
-        """A recursive delete empties a placed path in its group, and then moves it to its parent's.
+    def note_return(self, path: bytes) -> None:
+        """The entry that is being applied has brought an empty path back from other groups.
 
-        So the delete begins before that move. Afterwards, no map says that a part was elsewhere.
+        A recursive delete does that once it has emptied a placed or spread path. The row of that
+        delete begins before the move, since no later map says that a part was elsewhere.
         """
-        if series.kind == MOVED:
-            self.has_moves = True
-            self._moves.setdefault(path, (index, date_ms))
-        elif series.kind == DELETED and path in self._moves:
-            first = series.first_index, series.first_ms
-            series.first_index, series.first_ms = min(first, self._moves[path])
+        self._returned.append(path)
+
+    def _date_returns(self, index: int, date_ms: int) -> None:
+        returns = self._returns.items()
+        self._returns = {path: it for path, it in returns if abs(date_ms - it[1]) <= RETURN_MS}
+        self._returns |= dict.fromkeys(self._returned, (index, date_ms))
+        self._returned.clear()
 
     def finish(self) -> list[Series]:
         """The series that were kept, oldest first."""
@@ -207,7 +214,7 @@ class _AllEvents(NullWatches):
 class SearchedTree(AuditingTree):
     """A tree that tells ``findings`` of its changes, and of who made them."""
 
-    __slots__ = ("_events",)
+    __slots__ = ("_events", "_shards")
 
     def __init__(self, host: Host, findings: Findings) -> None:
         events = _AllEvents(findings)
@@ -215,6 +222,7 @@ class SearchedTree(AuditingTree):
             events, exists_needs_read=True, host=host, packing=DEFAULT_PACKING, with_data=False
         )
         self._events = events
+        self._shards: ShardMap | None = None  # as before the present request
 
     def apply_frames(
         self,
@@ -255,6 +263,14 @@ class SearchedTree(AuditingTree):
         self._events.author = (session_id, () if session is None else session.identities)
         self._events.cause = cause
         self._events.follow(self.state)
+        self._shards = None if self.state.group is None else self.state.group.shards
+
+    def _has_returned_empty(self, path: bytes) -> bool:
+        group, znode = self.state.group, self.state.znodes.shown(path)
+        if group is None or self._shards is None or znode is None or znode.children:
+            return False
+        before, after = self._shards.groups_within(path), group.shards.groups_within(path)
+        return before != after == [group.number]
 
     def _finished_by(self, body: bytes) -> Prepared | None:
         prepared = super()._finished_by(body)
@@ -276,3 +292,5 @@ class SearchedTree(AuditingTree):
             elif operation == "hand_over":
                 moved = findings.top if is_within(findings.top, path) else path
                 findings.add(MOVED, moved, session_id, identities)
+                if self._has_returned_empty(path):
+                    findings.note_return(path)

@@ -279,7 +279,7 @@ async def test_each_group_shows_its_part_of_a_transaction(cluster, client, tmp_p
 @pytest.mark.parametrize("is_spread", [False, True])
 @in_virtual_time(groups=2)
 async def test_a_delete_begins_before_the_move_that_it_causes(cluster, client, tmp_path, is_spread):
-    """So the rewound backup knows that another group had a part, and the import says so."""
+    """So the rewound backup knows that another group had a part, although the delete stalls."""
     await client.create("/shop")
     await (client.spread("/shop/orders") if is_spread else client.place("/shop/orders", group=2))
     for number in range(20):
@@ -287,7 +287,12 @@ async def test_a_delete_begins_before_the_move_that_it_causes(cluster, client, t
         if b"/shop/orders/%d" % number in cluster.tree(1).znodes:
             await client.delete(f"/shop/orders/{number}")
     await asyncio.sleep(3)
-    await client.delete("/shop", recursive=True)
+    deleting = asyncio.create_task(client.delete("/shop", recursive=True))
+    while cluster.tree(1).state.group.shards.groups_within(b"/shop") != [1]:
+        await asyncio.sleep(0.0002)
+    with cluster.deafen(client):
+        await asyncio.sleep(2.5)
+    await deleting
     data = await copy_of(cluster.leader(1), tmp_path / "data")
     rows = answer("log", "find", data, "/shop")["changes"]
     rewind(
@@ -298,6 +303,21 @@ async def test_a_delete_begins_before_the_move_that_it_causes(cluster, client, t
     )
     assert read_subtree(tmp_path / "q", "/shop", lambda _: None).lacks == [2]
     assert "another group" in invoke("log", "find", data, "/shop/orders/1").stderr
+
+
+@in_virtual_time(groups=2)
+async def test_an_earlier_move_is_no_part_of_a_delete(cluster, client, tmp_path):
+    """A rewind to before it would lack the writes that have followed."""
+    await client.place("/shop", group=2)
+    await client.create("/shop/a")
+    await client.move("/shop", group=1)
+    await client.create("/shop/b")
+    await client.delete("/shop", recursive=True)
+    data = await copy_of(cluster.leader(1), tmp_path / "data")
+    until = answer("log", "find", data, "/shop")["changes"][-1]["until"]
+    rewind(until, "", log=data, to=tmp_path / "q")
+    items = read_subtree(tmp_path / "q", "/shop", lambda _: None).items
+    assert items.keys() >= {"/shop/a", "/shop/b"}
 
 
 @in_virtual_time()
