@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import weakref
-from contextlib import suppress
 from typing import Self
 
 from quorate.client.core.feed import FeedCore
@@ -66,12 +65,13 @@ class Feed:
         self._finalizer()
 
     async def __aenter__(self) -> Self:
+        was_open = not (self._engine.front.is_closing or self._core.is_over)
         try:
-            with suppress(ClientClosed):  # a shutdown; the iteration then ends at once
-                await self._engine.wait_for_feed(self._core, None, for_batch=False)
-        except BaseException:
+            await self._engine.wait_for_feed(self._core, None, for_batch=False)
+        except BaseException as error:
             await self.close()
-            raise
+            if not (was_open and isinstance(error, ClientClosed)):  # else the iteration just ends
+                raise
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -472,7 +472,7 @@ async def test_a_feed_that_begins_in_an_outage_waits(cluster):
 
 @in_virtual_time()
 async def test_a_shutdown_ends_a_feed_that_has_reached_no_node(cluster):
-    """As quietly as one that has."""
+    """As quietly as one that has. Opening another is an error, or a loop of them would spin."""
 
     async def follow():
         async with client.feed("/r") as feed:
@@ -484,11 +484,13 @@ async def test_a_shutdown_ends_a_feed_that_has_reached_no_node(cluster):
         await asyncio.sleep(1)
         await client.close()
         assert await reader == []
+        with pytest.raises(quorate.ClientClosed):
+            await follow()
 
 
 @in_virtual_time()
-async def test_a_refusal_is_raised_only_while_it_holds(cluster, ann, bob):
-    """Also if the client has connected again since the first one."""
+async def test_a_feed_that_is_tried_again_raises_no_outdated_refusal(cluster, ann, bob):
+    """Also if the client has connected again in between."""
     await ann.authenticate("digest", "ann:secret")
     await ann.create("/r", acl=CREATOR_ACL)
     feed = bob.feed("/r")

@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import weakref
-from contextlib import suppress
 from typing import Self
 
 from quorate.client.core.feed import FeedCore
@@ -67,12 +66,13 @@ class Feed:
         self._finalizer()
 
     def __enter__(self) -> Self:
+        was_open = not (self._engine.front.is_closing or self._core.is_over)
         try:
-            with suppress(ClientClosed):  # a shutdown; the iteration then ends at once
-                self._engine.wait_for_feed(self._core, None, for_batch=False)
-        except BaseException:
+            self._engine.wait_for_feed(self._core, None, for_batch=False)
+        except BaseException as error:
             self.close()
-            raise
+            if not (was_open and isinstance(error, ClientClosed)):  # else the iteration just ends
+                raise
         return self
 
     def __exit__(self, *_: object) -> None:
