@@ -64,11 +64,13 @@ def apply_start(
     """``path -> nothing``. It takes no zxid, and only the first one changes anything."""
     if state.level < LEVEL_WITH_FEEDS:
         raise Refused(ErrorCode.UNIMPLEMENTED)
-    state.gate.require_some_grant(txn.session)  # everybody may read ``/zookeeper/config``
     try:
-        state.gate.require(txn.session, Reader(frames, at + 12, stop).string(), READ)
+        path = Reader(frames, at + 12, stop).string()
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    state.gate.require(txn.session, path, READ)
+    if wire.is_reserved(path):  # no feed has it, and everybody may read ``/zookeeper/config``
+        raise Refused(ErrorCode.NO_AUTH)
     if not state.feed_key:
         state.feed_key = sha256(b"feeds" + txn.session.password).digest()  # random, and replicated
         renew_ring(state, txn.watches)
