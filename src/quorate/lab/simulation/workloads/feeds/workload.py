@@ -86,7 +86,7 @@ class FeedsWorkload(ProgramWorkload):
         self._ring_bytes = stage.world.rng("ring").pick(RING_BYTES)
         self._readers: dict[str, list[_Reader]] = {}  # by the name of their process
         self._logins: dict[str, list[str]] = {}
-        self._feeds: list[Feed] = []  # or the collector would finalize them at some time
+        self._kept: list[object] = []  # the collector would finalize them at a time of its own
         self._probe: asyncio.Task[None] | None = None
         self._due_us = 0  # counts from the first look, which a joining node can put off
         for cluster in stage.clusters:
@@ -175,7 +175,7 @@ class FeedsWorkload(ProgramWorkload):
                 await writes.write(process.client, step, paths, b"%d" % self._world.now_us)
                 self._counts["writes"] += 1
             else:
-                await writes.change(process.client, step)
+                await writes.change(process.client, step, self._kept)
                 self._counts[f"{step.verb}s"] += 1
 
     async def _log_in(self, process: ClientProcess) -> None:
@@ -190,8 +190,8 @@ class FeedsWorkload(ProgramWorkload):
     # ---- readers -------------------------------------------------------------------------------
 
     def _open(self, process: ClientProcess, mirror: Mirror) -> Feed:
-        self._feeds.append(process.client.feed(mirror.top, after=mirror.cursor))
-        return self._feeds[-1]
+        self._kept.append(feed := process.client.feed(mirror.top, after=mirror.cursor))
+        return feed
 
     async def _read(self, feed: Feed, mirror: Mirror, wait_us: int) -> bool:
         """Take one batch; return whether it is a reset."""

@@ -53,8 +53,8 @@ def _calls(change: str, paths: set[str], data: bytes) -> Iterator[methodcaller]:
         yield methodcaller("create", path, data, **_OPTIONS[kind])
 
 
-async def change(client: Client, step: ParsedStep) -> None:
-    """Carry out any other step that changes a znode, or its place."""
+async def change(client: Client, step: ParsedStep, kept: list[object]) -> None:
+    """Carry out any other step that changes a znode, or its place. ``kept`` gets its cache."""
     path = step.name
     if step.verb == "protect":
         await client.set_acl(path, [ENTRIES[step.names[1]]])
@@ -69,5 +69,6 @@ async def change(client: Client, step: ParsedStep) -> None:
         async with client.merging(path, Tally) as replica:
             replica.state.total.add()
     else:
-        async with client.cache(path) as cache:
+        kept.append(cache := client.cache(path))
+        async with cache:
             await cache.get()
