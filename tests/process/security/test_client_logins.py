@@ -209,7 +209,7 @@ def test_every_command_logs_in_alike_and_says_why_it_is_refused(site, words, com
         "from dataclasses import dataclass\n@dataclass\nclass Till:\n"
         "    async def add(self) -> None: ...\n"
     )
-    values = {"path": "/p", "classes": f"{classes}:Till", "source": site.url()}
+    values = {"path": "/p", "classes": f"{classes}:Till"}
     values |= {"identity": "sasl:bob", "addresses": site.node.server}
     values |= dict.fromkeys(("secret", "secret_file"), str(site.folder / "secret"))
     rest = []
@@ -218,7 +218,7 @@ def test_every_command_logs_in_alike_and_says_why_it_is_refused(site, words, com
             rest += [each.opts[0]] if isinstance(each, click.Option) else []
             rest.append(values.get(each.name, "2"))
     more = {"lock": ["--", "true"], "lead": ["--", "true"], "shell": ["ls", "/"]}
-    more["grant"] = ["sasl:bob"]
+    more |= {"grant": ["sasl:bob"], "import": ["--from", site.url()]}
     cases = [("requires a client certificate", [site.url(tls_cert=None, tls_key=None)])]
     if "--auth" in flags and words != ("groups", "show"):  # no session on a single cluster
         cases.append(("the user 'eve'", [site.url(""), "--auth", "eve:pw"]))
