@@ -15,6 +15,7 @@ from quorate.actors.core.method_run import Callee, MethodRun
 from quorate.actors.fenced_work import FencedWork
 from quorate.actors.leaked_tasks import is_awaited_by
 from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, WORK, Handle, Stub, message_of
+from quorate.client.address import Duration, from_timedelta
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.identity import Description
@@ -157,7 +158,7 @@ def this_call() -> ThisCall:
     return ThisCall(run.actor.key, run.job.id, run.fence, due, date)
 
 
-def actor(key: str, cls: type[A], *, timeout_ms: float = TIMEOUT_MS) -> A:
+def actor(key: str, cls: type[A], *, timeout_ms: Duration = TIMEOUT_MS) -> A:
     """A handle of another actor. Calls that a command awaits are part of its transaction."""
     handles = _running("actor").kind.handles
     try:
@@ -184,9 +185,9 @@ def remind(
     method: Callable[[], Awaitable[object]],
     /,
     *,
-    after_ms: float | None = None,
+    after_ms: Duration | None = None,
     at: datetime | None = None,
-    every_ms: float | None = None,
+    every_ms: Duration | None = None,
     cron: str | None = None,
     zone: str | ZoneInfo = "UTC",
     missed: Literal["once", "all"] = "once",
@@ -271,6 +272,7 @@ def _reminder_name(running: Running, method: Any, what: str) -> str:
 
 
 def _checked_ms(name: str, value: object, least: int) -> int:
+    value = from_timedelta(value)
     is_number = isinstance(value, (int, float)) and not isinstance(value, bool)
     if not (is_number and least <= cast("float", value) <= _SPAN_MS_MAX):
         raise UsageError(

@@ -18,7 +18,7 @@ from quorate.actors.metrics import METRICS
 from quorate.actors.output import print_if_unhandled
 from quorate.client.actor_descriptions import Program
 from quorate.client.actor_host import DriverHost, host_of, logger
-from quorate.client.address import milliseconds, positive
+from quorate.client.address import Duration, milliseconds, positive
 from quorate.client.core.actors.wire import HANDSHAKE_MS
 from quorate.client.core.requests import encode_acl
 from quorate.client.dialling import READ_BYTES, error_text
@@ -49,9 +49,9 @@ def worker(
     advertise: str | None = None,
     tls: ssl.SSLContext | None = None,
     acl: Sequence[AclEntry] | None = None,
-    idle_ms: float = 300_000,
-    drain_ms: float = 20_000,
-    call_timeout_ms: float = 60_000,
+    idle_ms: Duration = 300_000,
+    drain_ms: Duration = 20_000,
+    call_timeout_ms: Duration = 60_000,
     active_max: int = 100_000,
 ) -> Worker:
     """Run actors in this process: ``async with quorate.worker(client, [Account]):``.

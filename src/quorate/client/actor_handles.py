@@ -19,7 +19,7 @@ from typing import (
 
 from quorate.client.actor_descriptions import description_of
 from quorate.client.actor_host import host_of
-from quorate.client.address import milliseconds
+from quorate.client.address import Duration, milliseconds
 from quorate.client.core.actors.caller import Caller, Then
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.identity import Description
@@ -89,7 +89,7 @@ class Handle:
     """A proxy for one remote actor; its attributes are the actor's commands and queries."""
 
     def __init__(
-        self, scope: Scope | WorkerScope, key: object, cls: type, timeout_ms: float
+        self, scope: Scope | WorkerScope, key: object, cls: type, timeout_ms: Duration
     ) -> None:
         if not isinstance(key, str):
             raise UsageError(f"an actor's key is a str, not {key!r}; pass the key first")
@@ -249,7 +249,7 @@ class ActorHandle(Handle, Generic[A]):
         return self._stub(vars(self)["_interface"].method_for(function))
 
 
-def blocking_handle(scope: Scope, key: str, cls: type[A], timeout_ms: float) -> ActorHandle[A]:
+def blocking_handle(scope: Scope, key: str, cls: type[A], timeout_ms: Duration) -> ActorHandle[A]:
     """Create an actor's proxy for the blocking client.
 
     If the actor has a method ``call`` or ``send``, that is used unless a function is passed first.
@@ -267,7 +267,7 @@ def _dispatch(own: Stub, general: Callable[..., Any], /, *args: Any, **kwargs: A
     return (general if args and hasattr(args[0], "__code__") else own)(*args, **kwargs)
 
 
-def handle_of(scope: Scope, key: str, cls: type, timeout_ms: float) -> Any:
+def handle_of(scope: Scope, key: str, cls: type, timeout_ms: Duration) -> Any:
     """Create an actor's proxy: awaitable for the asyncio client, blocking for the blocking one."""
     if isinstance(scope.engine, Driver):
         return Handle(scope, key, cls, timeout_ms)

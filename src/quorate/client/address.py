@@ -5,7 +5,8 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable
-from typing import Final
+from datetime import timedelta
+from typing import Final, TypeAlias
 
 from quorate.client.core.host_selector import Endpoint
 from quorate.errors import UsageError
@@ -14,6 +15,10 @@ DEFAULT_PORT: Final = 2181
 NUMBER_MAX: Final = 2**31 - 1
 """Maximum value of the protocol's 32-bit fields."""
 
+Duration: TypeAlias = float | timedelta
+"""What an argument whose name ends in ``_ms`` takes: milliseconds, or a ``timedelta``."""
+
+_MILLISECOND: Final = timedelta(milliseconds=1)
 _INVALID: Final = re.compile(r"//|/\.{1,2}(?:/|$)|[\x00-\x1f\x7f]|[^/]/$")
 
 
@@ -96,15 +101,23 @@ def join(path: str, name: str) -> str:
     return f"{path.rstrip('/')}/{name}"
 
 
+def from_timedelta(value: object) -> object:
+    """A ``timedelta`` in whole milliseconds, rounded away from zero; any other value as it is."""
+    if not isinstance(value, timedelta):
+        return value
+    return value // _MILLISECOND if value.days < 0 else -(-value // _MILLISECOND)
+
+
 def milliseconds(name: str, value: object, least: int = 1) -> int:
-    """Validate a duration, and round it up to whole milliseconds."""
-    if isinstance(value, bool) or not isinstance(value, (int, float)):
-        raise UsageError(f"{name} is a number of milliseconds, not {value!r}")
-    if not least <= value <= NUMBER_MAX:
+    """Validate a ``Duration``, and round it up to whole milliseconds."""
+    number = from_timedelta(value)
+    if isinstance(number, bool) or not isinstance(number, (int, float)):
+        raise UsageError(f"{name} is a number of milliseconds or a timedelta, not {value!r}")
+    if not least <= number <= NUMBER_MAX:
         raise UsageError(
             f"{name} is a number of milliseconds from {least} to {NUMBER_MAX:,}, not {value!r}"
         )
-    return math.ceil(value)
+    return math.ceil(number)
 
 
 def positive(name: str, value: object) -> int:

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
-from quorate.client.address import encode_path, join, milliseconds, positive
+from quorate.client.address import (
+    Duration,
+    encode_path,
+    from_timedelta,
+    join,
+    milliseconds,
+    positive,
+)
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import condition_of, conditional
@@ -182,7 +190,7 @@ class Client:
         return States(self._engine)
 
     async def authenticate(
-        self, scheme: str, secret: str, *, timeout_ms: float | None = None
+        self, scheme: str, secret: str, *, timeout_ms: Duration | None = None
     ) -> None:
         """Add an identity to this connection and all later ones.
 
@@ -196,13 +204,13 @@ class Client:
         """
         await self._call(requests.authenticate(scheme, secret.encode()), timeout_ms)
 
-    async def whoami(self, *, timeout_ms: float | None = None) -> list[tuple[str, str]]:
+    async def whoami(self, *, timeout_ms: Duration | None = None) -> list[tuple[str, str]]:
         """The identities, as (scheme, id), that the service knows this client by."""
         return await self._call(requests.whoami(), timeout_ms)
 
     # ---- reading -------------------------------------------------------------------------------
 
-    async def get(self, path: str, *, timeout_ms: float | None = None) -> Znode:
+    async def get(self, path: str, *, timeout_ms: Duration | None = None) -> Znode:
         """Read a znode: ``.data``, ``.stat`` and ``.version``.
 
         Raises:
@@ -210,7 +218,7 @@ class Client:
         """
         return await self._call(requests.get(encode_path(path, self._root), path), timeout_ms)
 
-    async def exists(self, path: str, *, timeout_ms: float | None = None) -> Stat | None:
+    async def exists(self, path: str, *, timeout_ms: Duration | None = None) -> Stat | None:
         """The Stat of a znode; None when there is none."""
         try:
             return await self._call(
@@ -219,7 +227,7 @@ class Client:
         except NoNode:
             return None
 
-    async def children(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    async def children(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The names of a znode's children, sorted; not their paths.
 
         Raises:
@@ -228,7 +236,7 @@ class Client:
         return await self._call(requests.children(encode_path(path, self._root), path), timeout_ms)
 
     async def children_data(
-        self, path: str, *, timeout_ms: float | None = None
+        self, path: str, *, timeout_ms: Duration | None = None
     ) -> dict[str, Znode]:
         """A znode's children by name, sorted, each with its data and Stat.
 
@@ -249,7 +257,7 @@ class Client:
                 raise answer
         return found
 
-    async def descendants(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    async def descendants(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The paths of a znode's descendants, parents before their children.
 
         Not an atomic snapshot: other clients may write meanwhile.
@@ -272,7 +280,7 @@ class Client:
             ]
         return found
 
-    async def count(self, path: str, *, timeout_ms: float | None = None) -> int:
+    async def count(self, path: str, *, timeout_ms: Duration | None = None) -> int:
         """How many znodes are below a znode.
 
         Raises:
@@ -280,7 +288,7 @@ class Client:
         """
         return await self._call(requests.count(encode_path(path, self._root), path), timeout_ms)
 
-    async def ephemerals(self, path: str = "/", *, timeout_ms: float | None = None) -> list[str]:
+    async def ephemerals(self, path: str = "/", *, timeout_ms: Duration | None = None) -> list[str]:
         """The paths of this session's ephemeral znodes that begin with ``path``."""
         wire_path = encode_path(path, self._root)
         found = await self._call(requests.ephemerals(wire_path, path), timeout_ms)
@@ -288,11 +296,11 @@ class Client:
         inside = [each for each in found if each.startswith(f"{self._root}/")]
         return [each[len(self._root) :] for each in inside]
 
-    async def sync(self, path: str = "/", *, timeout_ms: float | None = None) -> None:
+    async def sync(self, path: str = "/", *, timeout_ms: Duration | None = None) -> None:
         """Make later reads see every write acknowledged to any client before this call."""
         await self._call(requests.sync(encode_path(path, self._root), path), timeout_ms)
 
-    def snapshot(self, *, max_age_ms: float = 0, timeout_ms: float | None = None) -> Snapshot:
+    def snapshot(self, *, max_age_ms: Duration = 0, timeout_ms: Duration | None = None) -> Snapshot:
         """Read many znodes as of one instant: ``async with client.snapshot() as then``.
 
         It has every write that was acknowledged to any client before the block began.
@@ -344,10 +352,10 @@ class Client:
         ephemeral: bool = False,
         sequential: bool = False,
         container: bool = False,
-        ttl_ms: int | None = None,
+        ttl_ms: int | timedelta | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
         make_parents: bool = False,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Created:
         """Create a znode.
 
@@ -384,7 +392,7 @@ class Client:
             ephemeral=ephemeral,
             sequential=sequential,
             container=container,
-            ttl_ms=ttl_ms,
+            ttl_ms=from_timedelta(ttl_ms),
         )
         try:
             created, stat = await self._call(
@@ -402,7 +410,7 @@ class Client:
         return Created(created[len(self._root) :], stat)
 
     async def ensure(
-        self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: float | None = None
+        self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: Duration | None = None
     ) -> None:
         """Create a znode and its missing ancestors, unless it exists.
 
@@ -454,7 +462,7 @@ class Client:
         *,
         version: int | None = None,
         if_unchanged: Znode | Stat | None = None,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Stat:
         """Replace a znode's data.
 
@@ -488,7 +496,7 @@ class Client:
         if_unchanged: Znode | Stat | None = None,
         recursive: bool = False,
         missing_ok: bool = False,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Delete a znode.
 
@@ -567,7 +575,7 @@ class Client:
         return answers
 
     def transaction(
-        self, *, under: Hold | None = None, timeout_ms: float | None = None
+        self, *, under: Hold | None = None, timeout_ms: Duration | None = None
     ) -> Transaction:
         """Several writes, all or none: ``async with client.transaction() as t: t.set(...)``.
 
@@ -582,7 +590,7 @@ class Client:
         function: Callable[[Transaction], Awaitable[T]],
         *,
         under: Hold | None = None,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> T:
         """Run a function that reads and writes in a ``Transaction``; return what it returns.
 
@@ -603,7 +611,7 @@ class Client:
     # ---- groups (docs/groups.md) ---------------------------------------------------------------
 
     async def spread(
-        self, path: str, *, even: bool = False, timeout_ms: float | None = None
+        self, path: str, *, even: bool = False, timeout_ms: Duration | None = None
     ) -> None:
         """Distribute a path's children over all groups, by a hash of their names; idempotent.
 
@@ -613,7 +621,7 @@ class Client:
         """
         await self._reshard("spread", path, SPREAD, self._due(timeout_ms), even=even)
 
-    async def place(self, path: str, *, group: int, timeout_ms: float | None = None) -> None:
+    async def place(self, path: str, *, group: int, timeout_ms: Duration | None = None) -> None:
         """Let this group own a path and all that is below it; idempotent.
 
         A missing path is created, with its parents. On a single cluster nothing else happens. The
@@ -628,7 +636,7 @@ class Client:
         group: int,
         ranges: Iterable[int] | None = None,
         force: bool = False,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Move a path to this group while it is in use. On a single cluster nothing happens.
 
@@ -652,14 +660,14 @@ class Client:
             "move", path, positive("group", group), self._due(timeout_ms), chosen, force
         )
 
-    async def group_of(self, path: str, *, timeout_ms: float | None = None) -> int:
+    async def group_of(self, path: str, *, timeout_ms: Duration | None = None) -> int:
         """The group that owns a path, whether or not it exists; 1 on a single cluster."""
         wire_path = encode_path(path, self._root)
         await discover_service(self._engine, self._due(timeout_ms))
         router = self._engine.router
         return ROOT_GROUP if router is None else router.group_of(wire_path)
 
-    async def groups(self, *, timeout_ms: float | None = None) -> Groups:
+    async def groups(self, *, timeout_ms: Duration | None = None) -> Groups:
         """The groups with their servers, and the placed and spread paths."""
         await discover_service(self._engine, self._due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
@@ -701,9 +709,9 @@ class Client:
         key: str | None = None,
         note: bytes | str | None = None,
         shared: bool = False,
-        delay_ms: float = 0,
+        delay_ms: Duration = 0,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Lock:
         """A fair lock: ``async with client.lock("/locks/a") as hold``. It is not reentrant.
 
@@ -734,7 +742,7 @@ class Client:
         key: str | None = None,
         note: bytes | str | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Lock:
         """A ``lock`` with up to ``permits`` holders. All clients must pass the same number."""
         permits = positive("permits", permits)
@@ -748,7 +756,7 @@ class Client:
         path: str,
         *,
         note: bytes | str | None = None,
-        delay_ms: float = 0,
+        delay_ms: Duration = 0,
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Election:
         """Elect one leader: ``await client.election("/a").run(work)``. See ``lock``."""
@@ -759,7 +767,7 @@ class Client:
         path: str,
         work: Callable[[Run], Any],
         *,
-        every_ms: float | None = None,
+        every_ms: Duration | None = None,
         cron: str | None = None,
         zone: str | ZoneInfo = "UTC",
         missed: Literal["once", "all", "skip"] = "once",
@@ -789,7 +797,7 @@ class Client:
         parties: int,
         *,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Barrier:
         """Let callers wait for each other: ``await client.barrier("/a", parties=3).wait()``."""
         party = partial(PartyCore, path, positive("parties", parties), root=self._root, acl=acl)
@@ -853,7 +861,7 @@ class Client:
         change: Callable[[bytes | None], bytes],
         *,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Znode:
         """Replace a znode's data with ``change(old)``, atomically; return what was written.
 
@@ -879,7 +887,7 @@ class Client:
         *,
         reads: Literal["linearizable", "local"] = "linearizable",
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> S: ...
     @overload
     def object(
@@ -889,7 +897,7 @@ class Client:
         *,
         reads: Literal["linearizable", "local"] = "linearizable",
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Handle[T]: ...
     def object(
         self,
@@ -898,7 +906,7 @@ class Client:
         *,
         reads: Literal["linearizable", "local"] = "linearizable",
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Any:
         """A handle with the methods of a class that the nodes replicate.
 
@@ -917,7 +925,12 @@ class Client:
     # ---- merging values (docs/merging.md) ------------------------------------------------------
 
     def merging(
-        self, path: str, cls: type[T], *, every_ms: float = 100, acl: Sequence[AclEntry] = OPEN_ACL
+        self,
+        path: str,
+        cls: type[T],
+        *,
+        every_ms: Duration = 100,
+        acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Replica[T]:
         """A replica whose updates cost no I/O: ``async with client.merging("/a", Usage) as usage``.
 
@@ -946,7 +959,7 @@ class Client:
 
     # ---- actors (docs/actors.md) ---------------------------------------------------------------
 
-    def actor(self, key: str, cls: type[A], *, timeout_ms: float = 30_000) -> A:
+    def actor(self, key: str, cls: type[A], *, timeout_ms: Duration = 30_000) -> A:
         """A handle for calling the actor with this class and key, which runs in one worker.
 
         Args:
@@ -976,7 +989,7 @@ class Client:
 
     # ---- access control ------------------------------------------------------------------------
 
-    async def get_acl(self, path: str, *, timeout_ms: float | None = None) -> Acl:
+    async def get_acl(self, path: str, *, timeout_ms: Duration | None = None) -> Acl:
         """Read a znode's access control list.
 
         Raises:
@@ -990,7 +1003,7 @@ class Client:
         acl: Sequence[AclEntry],
         *,
         version: int | None = None,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Stat:
         """Replace the access control list of a znode; those below it keep theirs.
 
@@ -1008,7 +1021,7 @@ class Client:
         acl = await resolved(self._engine, acl, wire_path, path, due_ms)
         return await self._call(requests.set_acl(wire_path, path, acl, version), self._left(due_ms))
 
-    def _call(self, request: requests.Request[T], timeout_ms: float | None) -> Awaitable[T]:
+    def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> Awaitable[T]:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
         return self._engine.call(request)
@@ -1017,7 +1030,7 @@ class Client:
         self,
         condition: requests.Request[None],
         write: requests.Request[T],
-        timeout_ms: float | None,
+        timeout_ms: Duration | None,
     ) -> T:
         multi = conditional(write, condition)
         multi.due_ms = self._due(timeout_ms)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable
 
+from quorate.client.address import Duration
 from quorate.client.client import Client
 from quorate.client.engine import Engine
 from quorate.client.settings import read_settings
@@ -15,12 +16,12 @@ def connect(
     hosts: str | Iterable[str] | None = None,
     *,
     wait: bool = True,
-    session_timeout_ms: float | None = None,
-    request_timeout_ms: float | None = None,
+    session_timeout_ms: Duration | None = None,
+    request_timeout_ms: Duration | None = None,
     auth: tuple[str, str] | Sasl | None = None,
     tls: ssl.SSLContext | bool | None = None,
     exactly_once: bool | None = None,
-    hangup_timeout_ms: float | None = None,
+    hangup_timeout_ms: Duration | None = None,
 ) -> Client:
     """Create a client. It connects when opened: ``async with quorate.connect(...) as client``.
 

@@ -12,7 +12,7 @@ from random import Random, SystemRandom
 from typing import TypeVar
 
 from quorate.client import clock, naming
-from quorate.client.address import milliseconds
+from quorate.client.address import Duration, milliseconds
 
 T = TypeVar("T")
 
@@ -35,7 +35,7 @@ class Environment:
         """The date, in milliseconds since 1970. Unlike ``now_ms``, it can jump back."""
         return time.time_ns() // 1_000_000
 
-    def due(self, timeout_ms: float | None) -> int | None:
+    def due(self, timeout_ms: Duration | None) -> int | None:
         """The deadline of a call that begins now; None if the call has no timeout."""
         if timeout_ms is None:
             return None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import weakref
 from typing import Self
 
+from quorate.client.address import Duration
 from quorate.client.core.feed import FeedCore
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
@@ -37,7 +38,7 @@ class Feed:
             self._cursor = newest
         return None if self._is_in_batch else self._cursor
 
-    async def next(self, *, timeout_ms: float | None = None) -> Batch:
+    async def next(self, *, timeout_ms: Duration | None = None) -> Batch:
         """Wait for the next batch. After any error but ``ClientClosed``, you may call it again.
 
         Raises:

@@ -12,7 +12,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from quorate.client.address import milliseconds
+from quorate.client.address import Duration, milliseconds
 from quorate.client.core.contender import ContenderCore
 from quorate.client.driver import Loop
 from quorate.client.recipes.hold import Hold
@@ -57,7 +57,7 @@ class RunHold(_EitherHold):
         deliver = _on_this_loop(call) if _is_task() else start
         self._listen(lambda: deliver() if self._lost else None)
 
-    def wait_over(self, *, timeout_ms: float | None = None) -> Any:
+    def wait_over(self, *, timeout_ms: Duration | None = None) -> Any:
         """Wait until the hold is lost or released; return False if it outlasts the timeout."""
         seconds = None if timeout_ms is None else milliseconds("timeout_ms", timeout_ms, 0) / 1000
         if _is_task():

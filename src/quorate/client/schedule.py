@@ -14,7 +14,7 @@ from itertools import islice, takewhile
 from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from quorate.client.address import milliseconds
+from quorate.client.address import Duration, milliseconds
 from quorate.errors import UsageError
 from quorate.late_imports import late_import
 from quorate.protocol import job_record
@@ -133,7 +133,7 @@ class Cron(Schedule):
                     yield due_ms
 
 
-def schedule_of(every_ms: float | None, cron: str | None, zone: str | ZoneInfo) -> Schedule:
+def schedule_of(every_ms: Duration | None, cron: str | None, zone: str | ZoneInfo) -> Schedule:
     """Build a schedule from either a period or a cron expression.
 
     Raises:

@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Iterable
 from typing import Any, Final
 
-from quorate.client.address import encode_user, milliseconds
+from quorate.client.address import Duration, encode_user, milliseconds
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.login import Login
 from quorate.client.hosts import read_hosts
@@ -34,12 +34,12 @@ REQUEST_TIMEOUT_MS: Final = 30_000
 def read_settings(
     hosts: str | Iterable[str] | None,
     *,
-    session_timeout_ms: float | None,
-    request_timeout_ms: float | None,
+    session_timeout_ms: Duration | None,
+    request_timeout_ms: Duration | None,
     auth: tuple[str, str] | Sasl | None,
     tls: ssl.SSLContext | bool | None,
     exactly_once: bool | None,
-    hangup_timeout_ms: float | None,
+    hangup_timeout_ms: Duration | None,
 ) -> tuple[SessionSettings, ssl.SSLContext | None, str]:
     """The settings, the TLS context and the chroot. ``connect`` documents the arguments.
 

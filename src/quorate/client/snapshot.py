@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
 
-from quorate.client.address import milliseconds
+from quorate.client.address import Duration, milliseconds
 from quorate.client.core import cuts
 from quorate.client.core.cuts import Cut
 from quorate.client.core.requests import Kind, Request
@@ -42,8 +42,8 @@ class Snapshot:
         self,
         engine: Engine,
         client_on: Callable[[Engine], Client],
-        max_age_ms: float,
-        timeout_ms: float | None,
+        max_age_ms: Duration,
+        timeout_ms: Duration | None,
     ) -> None:
         engine.due(timeout_ms)  # refuses a wrong value now
         self._engine, self._timeout_ms = engine, timeout_ms
@@ -64,43 +64,45 @@ class Snapshot:
     async def __aexit__(self, *_: object) -> None:
         self._view.cut = None
 
-    async def get(self, path: str, *, timeout_ms: float | None = None) -> Znode:
+    async def get(self, path: str, *, timeout_ms: Duration | None = None) -> Znode:
         """Read a znode: ``.data``, ``.stat`` and ``.version``."""
         return await self._reader.get(path, timeout_ms=timeout_ms)
 
-    async def exists(self, path: str, *, timeout_ms: float | None = None) -> Stat | None:
+    async def exists(self, path: str, *, timeout_ms: Duration | None = None) -> Stat | None:
         """The Stat of a znode; None when there was none."""
         return await self._reader.exists(path, timeout_ms=timeout_ms)
 
-    async def children(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    async def children(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The names of a znode's children, sorted."""
         return await self._reader.children(path, timeout_ms=timeout_ms)
 
     async def children_data(
-        self, path: str, *, timeout_ms: float | None = None
+        self, path: str, *, timeout_ms: Duration | None = None
     ) -> dict[str, Znode]:
         """A znode's children by name, sorted, each with its data and Stat."""
         return await self._reader.children_data(path, timeout_ms=timeout_ms)
 
-    async def descendants(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    async def descendants(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The paths of a znode's descendants, parents before their children."""
         return await self._reader.descendants(path, timeout_ms=timeout_ms)
 
-    async def count(self, path: str, *, timeout_ms: float | None = None) -> int:
+    async def count(self, path: str, *, timeout_ms: Duration | None = None) -> int:
         """How many znodes were below a znode."""
         return await self._reader.count(path, timeout_ms=timeout_ms)
 
-    async def get_acl(self, path: str, *, timeout_ms: float | None = None) -> Acl:
+    async def get_acl(self, path: str, *, timeout_ms: Duration | None = None) -> Acl:
         """Read a znode's access control list."""
         return await self._reader.get_acl(path, timeout_ms=timeout_ms)
 
     @overload
     def object(  # type: ignore[overload-overlap, unused-ignore]
-        self, path: str, cls: type[S], *, timeout_ms: float | None = None
+        self, path: str, cls: type[S], *, timeout_ms: Duration | None = None
     ) -> S: ...
     @overload
-    def object(self, path: str, cls: type[T], *, timeout_ms: float | None = None) -> Handle[T]: ...
-    def object(self, path: str, cls: type[Any], *, timeout_ms: float | None = None) -> Any:
+    def object(
+        self, path: str, cls: type[T], *, timeout_ms: Duration | None = None
+    ) -> Handle[T]: ...
+    def object(self, path: str, cls: type[Any], *, timeout_ms: Duration | None = None) -> Any:
         """A handle for the queries of a replicated object; its commands are refused."""
         return self._reader.object(path, cls, reads="local", timeout_ms=timeout_ms)
 

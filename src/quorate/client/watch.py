@@ -5,6 +5,7 @@ from __future__ import annotations
 import weakref
 from typing import Self
 
+from quorate.client.address import Duration
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed, shown_path
@@ -31,7 +32,7 @@ class Watch:
         await self._open(None)
         return self
 
-    async def next(self, *, timeout_ms: float | None = None) -> Event:
+    async def next(self, *, timeout_ms: Duration | None = None) -> Event:
         """Wait for the next event.
 
         Raises:
@@ -46,7 +47,7 @@ class Watch:
             raise ClientClosed(f"the watch on {shown_path(self.path)} or its client is closed")
         return event
 
-    async def skip(self, *, timeout_ms: float | None = None) -> None:
+    async def skip(self, *, timeout_ms: Duration | None = None) -> None:
         """Register the watch if necessary, and discard unread events. Use it just before a read."""
         await self._open(self._engine.due(timeout_ms))
         self._inbox.items.clear()
@@ -110,7 +111,7 @@ class States:
     def __aiter__(self) -> Self:
         return self
 
-    async def next(self, *, timeout_ms: float | None = None) -> State:
+    async def next(self, *, timeout_ms: Duration | None = None) -> State:
         """Wait for the next state; raises as ``Watch.next`` does."""
         state = await self._engine.next(self._inbox, self._engine.due(timeout_ms))
         if state is None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from quorate.client.address import Duration
 from quorate.client.core.parties import PartyCore
 from quorate.client.engine import Engine
 
@@ -15,14 +16,14 @@ class Barrier:
     """
 
     def __init__(
-        self, engine: Engine, party: Callable[..., PartyCore], timeout_ms: float | None
+        self, engine: Engine, party: Callable[..., PartyCore], timeout_ms: Duration | None
     ) -> None:
         self.path: str = party().parent  # also validates the arguments
         self._engine = engine
         self._party = party
         self._timeout_ms = timeout_ms
 
-    async def wait(self, *, timeout_ms: float | None = None) -> None:
+    async def wait(self, *, timeout_ms: Duration | None = None) -> None:
         """Wait for all parties. Once the barrier opens they all pass, even one that is timing out.
 
         Args:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from quorate.client.address import Duration
 from quorate.client.errors import shown_path
 from quorate.client.recipes.follow import get_or_none
 from quorate.client.values import AclEntry
@@ -22,7 +23,7 @@ class Counter:
         self._client = client
         self._acl = acl
 
-    async def add(self, amount: int = 1, *, timeout_ms: float | None = None) -> int:
+    async def add(self, amount: int = 1, *, timeout_ms: Duration | None = None) -> int:
         """Add atomically; return the new value. The amount may be negative."""
         if not isinstance(amount, int):
             raise UsageError(f"a counter adds whole numbers, not {amount!r}")
@@ -33,7 +34,7 @@ class Counter:
         znode = await self._client.update(self.path, added, acl=self._acl, timeout_ms=timeout_ms)
         return int(znode.data)
 
-    async def get(self, *, timeout_ms: float | None = None) -> int:
+    async def get(self, *, timeout_ms: Duration | None = None) -> int:
         """The current value."""
         znode = await get_or_none(self._client, self.path, timeout_ms)
         return 0 if znode is None else self._parse(znode.data)

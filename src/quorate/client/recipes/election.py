@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
+from quorate.client.address import Duration
 from quorate.client.caller import checked_work
 from quorate.client.engine import Engine
 from quorate.client.errors import (
@@ -59,7 +60,7 @@ class Election:
                     work_logger.exception("election %s: the work failed; resigned", self.path)
                     raise
 
-    async def leader(self, *, timeout_ms: float | None = None) -> Contender | None:
+    async def leader(self, *, timeout_ms: Duration | None = None) -> Contender | None:
         """The leader, or None. While a ``delay_ms`` runs, the candidate that will lead next."""
         return next(iter(await self._lock.contenders(timeout_ms=timeout_ms)), None)
 

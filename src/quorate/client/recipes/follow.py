@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
+from quorate.client.address import Duration
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed, ClientClosed, NoNode, Unreachable
 from quorate.client.values import Contender, Znode
@@ -43,7 +44,7 @@ class Changes(Generic[T]):
         self._last = _NO_VALUE
         self._is_stale = True  # stays set if a read is cancelled
 
-    async def next(self, *, timeout_ms: float | None = None) -> T:
+    async def next(self, *, timeout_ms: Duration | None = None) -> T:
         """Wait for the next value.
 
         Raises:
@@ -91,7 +92,7 @@ class Changes(Generic[T]):
             raise StopAsyncIteration from None
 
 
-async def get_or_none(client: Client, path: str, timeout_ms: float | None) -> Znode | None:
+async def get_or_none(client: Client, path: str, timeout_ms: Duration | None) -> Znode | None:
     """Read a znode that may be missing."""
     try:
         return await client.get(path, timeout_ms=timeout_ms)
@@ -105,7 +106,7 @@ def last_change(znode: Znode | None) -> object:
 
 
 async def read_queue(
-    client: Client, path: str, labels: tuple[str, ...], timeout_ms: float | None
+    client: Client, path: str, labels: tuple[str, ...], timeout_ms: Duration | None
 ) -> list[Contender]:
     """Read the ephemeral children of a lock or group that have one of ``labels``, oldest first."""
     try:

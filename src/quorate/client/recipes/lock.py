@@ -9,7 +9,7 @@ from functools import wraps
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
-from quorate.client.address import join
+from quorate.client.address import Duration, join
 from quorate.client.caller import check_decorated, checked_work
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.session import session_of
@@ -59,7 +59,7 @@ class Lock(Blocks):
         client: Client,
         engine: Engine,
         contender: Callable[..., ContenderCore],
-        timeout_ms: float | None,
+        timeout_ms: Duration | None,
     ) -> None:
         first = contender()  # validates the arguments
         self.path: str = first.parent
@@ -70,7 +70,7 @@ class Lock(Blocks):
         self._timeout_ms = timeout_ms
         super().__init__(self.path)
 
-    async def acquire(self, *, timeout_ms: float | None = None) -> Hold:
+    async def acquire(self, *, timeout_ms: Duration | None = None) -> Hold:
         """Wait for the lock, through outages and expired sessions. The caller must release it.
 
         Raises:
@@ -79,11 +79,11 @@ class Lock(Blocks):
         """
         return await self._acquire(None, None, timeout_ms)
 
-    async def try_acquire(self, *, timeout_ms: float | None = None) -> Hold | None:
+    async def try_acquire(self, *, timeout_ms: Duration | None = None) -> Hold | None:
         """Take the lock if it is free now; otherwise return None. The caller must release it."""
         return await self._try_acquire(None, None, timeout_ms)
 
-    async def contenders(self, *, timeout_ms: float | None = None) -> list[Contender]:
+    async def contenders(self, *, timeout_ms: Duration | None = None) -> list[Contender]:
         """The holders, then the waiters in the order of their turns."""
         labels = (layout.EXCLUSIVE, layout.SHARED)
         return await read_queue(self._client, self.path, labels, timeout_ms)
@@ -107,25 +107,30 @@ class Lock(Blocks):
         return await self._begin(self._acquire, entering(self))
 
     async def _acquire(
-        self, worker: object, statement: Statement | None, timeout_ms: float | None = None
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
     ) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
         hold, contender = await self._contend(
-            timeout_ms or None, worker, statement, wait=timeout_ms != 0
+            timeout_ms or None, worker, statement, wait=timeout_ms is None or bool(timeout_ms)
         )
         if hold is None:
             raise await self._timeout_error(contender)
         return hold
 
     async def _try_acquire(
-        self, worker: object, statement: Statement | None, timeout_ms: float | None = None
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
     ) -> Hold | None:
         timeout_ms = timeout_ms or self._timeout_ms or None
         hold, _ = await self._contend(timeout_ms, worker, statement, wait=False)
         return hold
 
     async def _contend(
-        self, timeout_ms: float | None, worker: object, statement: Statement | None, *, wait: bool
+        self,
+        timeout_ms: Duration | None,
+        worker: object,
+        statement: Statement | None,
+        *,
+        wait: bool,
     ) -> tuple[Hold | None, ContenderCore]:
         """Try to acquire; return the hold (None if busy) and the last attempt's state machine."""
         job_contender = JOB_CONTENDER.get()

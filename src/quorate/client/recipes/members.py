@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
 
-from quorate.client.address import encode_path, join
+from quorate.client.address import Duration, encode_path, join
 from quorate.client.core import requests
 from quorate.client.core.parties import MemberCore
 from quorate.client.core.watching import ChildrenInbox
@@ -37,12 +37,12 @@ class Members:
         self._member = partial(MemberCore, path, MEMBER, root=root, acl=acl)
 
     def join(
-        self, note: bytes | str | None = None, *, timeout_ms: float | None = None
+        self, note: bytes | str | None = None, *, timeout_ms: Duration | None = None
     ) -> Membership:
         """Be a member during a block: ``async with members.join(b"10.0.0.7:80")``."""
         return Membership(self._engine, self._engine.noted(self._member, note), timeout_ms)
 
-    async def get(self, *, timeout_ms: float | None = None) -> list[bytes]:
+    async def get(self, *, timeout_ms: Duration | None = None) -> list[bytes]:
         """The data (note) that each live member has given to ``join``, oldest member first."""
         members = await read_queue(self._client, self.path, (MEMBER,), timeout_ms)
         return [member.note for member in members]
@@ -63,7 +63,7 @@ class _Follower:
         self._children: dict[str, tuple[int, int, bytes] | None] = {}  # fence, number and note
         self.edits = Watch(engine, self._inbox, path)
 
-    async def read(self, *, timeout_ms: float | None) -> list[bytes]:
+    async def read(self, *, timeout_ms: Duration | None) -> list[bytes]:
         due_ms = self._engine.due(timeout_ms)
         await self.edits.skip(timeout_ms=timeout_ms)
         try:
@@ -97,7 +97,7 @@ class Membership:
     """One member. It joins again by itself if its session expires or its znode is deleted."""
 
     def __init__(
-        self, engine: Engine, member: Callable[[], MemberCore], timeout_ms: float | None
+        self, engine: Engine, member: Callable[[], MemberCore], timeout_ms: Duration | None
     ) -> None:
         self._engine = engine
         self._new_member = member

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from quorate.client import replica_host
+from quorate.client.address import Duration
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replica_data import BATCH_ROWS
 from quorate.client.core.participant import Stage
@@ -169,7 +170,7 @@ class Replica(Generic[T]):
         self._opened, self._state = core, core.data.state.value
         return self
 
-    async def close(self, *, timeout_ms: float | None = None) -> None:
+    async def close(self, *, timeout_ms: Duration | None = None) -> None:
         """Refuse further updates and flush; raises as ``flush`` does."""
         if (core := self._existing_core()) is not None:
             self._engine.abandon(core)
@@ -188,7 +189,7 @@ class Replica(Generic[T]):
         await self.close()
 
     async def when(
-        self, threshold: Callable[[T], bool], *, timeout_ms: float | None = None
+        self, threshold: Callable[[T], bool], *, timeout_ms: Duration | None = None
     ) -> None:
         """Wait until ``threshold(state)`` is true of the local copy. This needs no quorum.
 
@@ -208,7 +209,7 @@ class Replica(Generic[T]):
                 raise TimedOutBefore(f"{self.path}: the threshold was not reached in timeout_ms")
             await self._engine.until(core, partial(_has_changed, core, revision), due_ms)
 
-    async def flush(self, *, timeout_ms: float | None = None) -> None:
+    async def flush(self, *, timeout_ms: Duration | None = None) -> None:
         """Wait until all updates of this replica are durable; by default for a request's timeout.
 
         Raises:
@@ -218,12 +219,12 @@ class Replica(Generic[T]):
         if (core := self._existing_core()) is not None:
             await self._flush(core, timeout_ms)
 
-    async def _flush(self, core: ReplicaCore, timeout_ms: float | None) -> None:
+    async def _flush(self, core: ReplicaCore, timeout_ms: Duration | None) -> None:
         await self._send(core, timeout_ms)
         if (loss := core.loss()) is not None:
             raise loss
 
-    async def _send(self, core: ReplicaCore, timeout_ms: float | None) -> None:
+    async def _send(self, core: ReplicaCore, timeout_ms: Duration | None) -> None:
         default_ms = self._engine.core.settings.request_timeout_ms
         due_ms = self._engine.due(default_ms if timeout_ms is None else timeout_ms)
         if not core.is_over:
@@ -238,7 +239,7 @@ class Replica(Generic[T]):
         name = self._engine.random.randbytes(8).hex()  # so it merges as another value
         return copy_of(self._cls, name, unsaved)
 
-    async def settled(self, *, timeout_ms: float | None = None) -> T:
+    async def settled(self, *, timeout_ms: Duration | None = None) -> T:
         """Flush; return a copy of the value with every update flushed anywhere before this call.
 
         It begins no replica, and needs only the permission to read.
@@ -248,7 +249,7 @@ class Replica(Generic[T]):
         await self._client.sync(self.path, timeout_ms=self._engine.left(due_ms))
         return await self._copy_of(await self._read(due_ms))
 
-    async def seal(self, *, timeout_ms: float | None = None) -> T:
+    async def seal(self, *, timeout_ms: Duration | None = None) -> T:
         """Make the value read-only for ever; return its final state, the same for every caller.
 
         It waits until each open replica has flushed, or its session has ended.

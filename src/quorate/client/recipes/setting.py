@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
-from quorate.client.address import encode_path
+from quorate.client.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.engine import Engine
@@ -47,7 +47,7 @@ class _Reader(Generic[T]):
     def __init__(self, client: Client, decoding: Decoding[T]) -> None:
         self._client, self._decoding, self._last = client, decoding, decoding.missing
 
-    async def read(self, timeout_ms: float | None) -> T:
+    async def read(self, timeout_ms: Duration | None) -> T:
         znode = await get_or_none(self._client, self._decoding.path, timeout_ms)
         self._last = self._decoding.after(self._last, znode)
         return self._last.value
@@ -70,7 +70,7 @@ class Setting(Changes[T]):
         self._copy: _Copy[T] | None = None
         self._is_closed = False
 
-    async def get(self, *, timeout_ms: float | None = None) -> T:
+    async def get(self, *, timeout_ms: Duration | None = None) -> T:
         """The current value, for as many tasks as you like. It is read only after a change.
 
         During an outage it is the last one known.

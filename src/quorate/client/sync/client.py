@@ -5,11 +5,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
-from quorate.client.address import encode_path, join, milliseconds, positive
+from quorate.client.address import (
+    Duration,
+    encode_path,
+    from_timedelta,
+    join,
+    milliseconds,
+    positive,
+)
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import condition_of, conditional
@@ -179,7 +187,7 @@ class Client:
         """The state now, and every change of it: ``for state in client.states()``."""
         return States(self._engine)
 
-    def authenticate(self, scheme: str, secret: str, *, timeout_ms: float | None = None) -> None:
+    def authenticate(self, scheme: str, secret: str, *, timeout_ms: Duration | None = None) -> None:
         """Add an identity to this connection and all later ones.
 
         Args:
@@ -192,13 +200,13 @@ class Client:
         """
         self._call(requests.authenticate(scheme, secret.encode()), timeout_ms)
 
-    def whoami(self, *, timeout_ms: float | None = None) -> list[tuple[str, str]]:
+    def whoami(self, *, timeout_ms: Duration | None = None) -> list[tuple[str, str]]:
         """The identities, as (scheme, id), that the service knows this client by."""
         return self._call(requests.whoami(), timeout_ms)
 
     # ---- reading -------------------------------------------------------------------------------
 
-    def get(self, path: str, *, timeout_ms: float | None = None) -> Znode:
+    def get(self, path: str, *, timeout_ms: Duration | None = None) -> Znode:
         """Read a znode: ``.data``, ``.stat`` and ``.version``.
 
         Raises:
@@ -206,14 +214,14 @@ class Client:
         """
         return self._call(requests.get(encode_path(path, self._root), path), timeout_ms)
 
-    def exists(self, path: str, *, timeout_ms: float | None = None) -> Stat | None:
+    def exists(self, path: str, *, timeout_ms: Duration | None = None) -> Stat | None:
         """The Stat of a znode; None when there is none."""
         try:
             return self._call(requests.exists(encode_path(path, self._root), path), timeout_ms)
         except NoNode:
             return None
 
-    def children(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    def children(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The names of a znode's children, sorted; not their paths.
 
         Raises:
@@ -221,7 +229,7 @@ class Client:
         """
         return self._call(requests.children(encode_path(path, self._root), path), timeout_ms)
 
-    def children_data(self, path: str, *, timeout_ms: float | None = None) -> dict[str, Znode]:
+    def children_data(self, path: str, *, timeout_ms: Duration | None = None) -> dict[str, Znode]:
         """A znode's children by name, sorted, each with its data and Stat.
 
         Not an atomic snapshot: a child that is deleted meanwhile is left out.
@@ -241,7 +249,7 @@ class Client:
                 raise answer
         return found
 
-    def descendants(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    def descendants(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The paths of a znode's descendants, parents before their children.
 
         Not an atomic snapshot: other clients may write meanwhile.
@@ -264,7 +272,7 @@ class Client:
             ]
         return found
 
-    def count(self, path: str, *, timeout_ms: float | None = None) -> int:
+    def count(self, path: str, *, timeout_ms: Duration | None = None) -> int:
         """How many znodes are below a znode.
 
         Raises:
@@ -272,7 +280,7 @@ class Client:
         """
         return self._call(requests.count(encode_path(path, self._root), path), timeout_ms)
 
-    def ephemerals(self, path: str = "/", *, timeout_ms: float | None = None) -> list[str]:
+    def ephemerals(self, path: str = "/", *, timeout_ms: Duration | None = None) -> list[str]:
         """The paths of this session's ephemeral znodes that begin with ``path``."""
         wire_path = encode_path(path, self._root)
         found = self._call(requests.ephemerals(wire_path, path), timeout_ms)
@@ -280,11 +288,11 @@ class Client:
         inside = [each for each in found if each.startswith(f"{self._root}/")]
         return [each[len(self._root) :] for each in inside]
 
-    def sync(self, path: str = "/", *, timeout_ms: float | None = None) -> None:
+    def sync(self, path: str = "/", *, timeout_ms: Duration | None = None) -> None:
         """Make later reads see every write acknowledged to any client before this call."""
         self._call(requests.sync(encode_path(path, self._root), path), timeout_ms)
 
-    def snapshot(self, *, max_age_ms: float = 0, timeout_ms: float | None = None) -> Snapshot:
+    def snapshot(self, *, max_age_ms: Duration = 0, timeout_ms: Duration | None = None) -> Snapshot:
         """Read many znodes as of one instant: ``with client.snapshot() as then``.
 
         It has every write that was acknowledged to any client before the block began.
@@ -336,10 +344,10 @@ class Client:
         ephemeral: bool = False,
         sequential: bool = False,
         container: bool = False,
-        ttl_ms: int | None = None,
+        ttl_ms: int | timedelta | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
         make_parents: bool = False,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Created:
         """Create a znode.
 
@@ -374,7 +382,7 @@ class Client:
             ephemeral=ephemeral,
             sequential=sequential,
             container=container,
-            ttl_ms=ttl_ms,
+            ttl_ms=from_timedelta(ttl_ms),
         )
         try:
             created, stat = self._call(requests.create(part, wire_path, path), self._left(due_ms))
@@ -386,7 +394,7 @@ class Client:
         return Created(created[len(self._root) :], stat)
 
     def ensure(
-        self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: float | None = None
+        self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: Duration | None = None
     ) -> None:
         """Create a znode and its missing ancestors, unless it exists.
 
@@ -438,7 +446,7 @@ class Client:
         *,
         version: int | None = None,
         if_unchanged: Znode | Stat | None = None,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Stat:
         """Replace a znode's data.
 
@@ -472,7 +480,7 @@ class Client:
         if_unchanged: Znode | Stat | None = None,
         recursive: bool = False,
         missing_ok: bool = False,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Delete a znode.
 
@@ -551,7 +559,7 @@ class Client:
         return answers
 
     def transaction(
-        self, *, under: Hold | None = None, timeout_ms: float | None = None
+        self, *, under: Hold | None = None, timeout_ms: Duration | None = None
     ) -> Transaction:
         """Several writes, all or none: ``with client.transaction() as t: t.set(...)``.
 
@@ -566,7 +574,7 @@ class Client:
         function: Callable[[Transaction], T],
         *,
         under: Hold | None = None,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> T:
         """Run a function that reads and writes in a ``Transaction``; return what it returns.
 
@@ -586,7 +594,7 @@ class Client:
 
     # ---- groups (docs/groups.md) ---------------------------------------------------------------
 
-    def spread(self, path: str, *, even: bool = False, timeout_ms: float | None = None) -> None:
+    def spread(self, path: str, *, even: bool = False, timeout_ms: Duration | None = None) -> None:
         """Distribute a path's children over all groups, by a hash of their names; idempotent.
 
         A missing path is created, with its parents. On a single cluster nothing else happens. A
@@ -595,7 +603,7 @@ class Client:
         """
         self._reshard("spread", path, SPREAD, self._due(timeout_ms), even=even)
 
-    def place(self, path: str, *, group: int, timeout_ms: float | None = None) -> None:
+    def place(self, path: str, *, group: int, timeout_ms: Duration | None = None) -> None:
         """Let this group own a path and all that is below it; idempotent.
 
         A missing path is created, with its parents. On a single cluster nothing else happens. The
@@ -610,7 +618,7 @@ class Client:
         group: int,
         ranges: Iterable[int] | None = None,
         force: bool = False,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """Move a path to this group while it is in use. On a single cluster nothing happens.
 
@@ -632,14 +640,14 @@ class Client:
         chosen = b"" if ranges is None else ranges_in(ranges)
         self._reshard("move", path, positive("group", group), self._due(timeout_ms), chosen, force)
 
-    def group_of(self, path: str, *, timeout_ms: float | None = None) -> int:
+    def group_of(self, path: str, *, timeout_ms: Duration | None = None) -> int:
         """The group that owns a path, whether or not it exists; 1 on a single cluster."""
         wire_path = encode_path(path, self._root)
         discover_service(self._engine, self._due(timeout_ms))
         router = self._engine.router
         return ROOT_GROUP if router is None else router.group_of(wire_path)
 
-    def groups(self, *, timeout_ms: float | None = None) -> Groups:
+    def groups(self, *, timeout_ms: Duration | None = None) -> Groups:
         """The groups with their servers, and the placed and spread paths."""
         discover_service(self._engine, self._due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
@@ -681,9 +689,9 @@ class Client:
         key: str | None = None,
         note: bytes | str | None = None,
         shared: bool = False,
-        delay_ms: float = 0,
+        delay_ms: Duration = 0,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Lock:
         """A fair lock: ``with client.lock("/locks/a") as hold``. It is not reentrant.
 
@@ -714,7 +722,7 @@ class Client:
         key: str | None = None,
         note: bytes | str | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Lock:
         """A ``lock`` with up to ``permits`` holders. All clients must pass the same number."""
         permits = positive("permits", permits)
@@ -728,7 +736,7 @@ class Client:
         path: str,
         *,
         note: bytes | str | None = None,
-        delay_ms: float = 0,
+        delay_ms: Duration = 0,
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Election:
         """Elect one leader: ``client.election("/a").run(work)``. See ``lock``."""
@@ -739,7 +747,7 @@ class Client:
         path: str,
         work: Callable[[Run], Any],
         *,
-        every_ms: float | None = None,
+        every_ms: Duration | None = None,
         cron: str | None = None,
         zone: str | ZoneInfo = "UTC",
         missed: Literal["once", "all", "skip"] = "once",
@@ -769,7 +777,7 @@ class Client:
         parties: int,
         *,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Barrier:
         """Let callers wait for each other: ``client.barrier("/a", parties=3).wait()``."""
         party = partial(PartyCore, path, positive("parties", parties), root=self._root, acl=acl)
@@ -833,7 +841,7 @@ class Client:
         change: Callable[[bytes | None], bytes],
         *,
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Znode:
         """Replace a znode's data with ``change(old)``, atomically; return what was written.
 
@@ -859,7 +867,7 @@ class Client:
         *,
         reads: Literal["linearizable", "local"] = "linearizable",
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Handle[S]: ...
     @overload
     def object(
@@ -869,7 +877,7 @@ class Client:
         *,
         reads: Literal["linearizable", "local"] = "linearizable",
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> T: ...
     def object(
         self,
@@ -878,7 +886,7 @@ class Client:
         *,
         reads: Literal["linearizable", "local"] = "linearizable",
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Any:
         """A handle with the methods of a class that the nodes replicate.
 
@@ -897,7 +905,12 @@ class Client:
     # ---- merging values (docs/merging.md) ------------------------------------------------------
 
     def merging(
-        self, path: str, cls: type[T], *, every_ms: float = 100, acl: Sequence[AclEntry] = OPEN_ACL
+        self,
+        path: str,
+        cls: type[T],
+        *,
+        every_ms: Duration = 100,
+        acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Replica[T]:
         """A replica whose updates cost no I/O: ``with client.merging("/a", Usage) as usage``.
 
@@ -926,7 +939,7 @@ class Client:
 
     # ---- actors (docs/actors.md) ---------------------------------------------------------------
 
-    def actor(self, key: str, cls: type[A], *, timeout_ms: float = 30_000) -> ActorHandle[A]:
+    def actor(self, key: str, cls: type[A], *, timeout_ms: Duration = 30_000) -> ActorHandle[A]:
         """A handle for calling the actor with this class and key, which runs in one worker.
 
         Args:
@@ -956,7 +969,7 @@ class Client:
 
     # ---- access control ------------------------------------------------------------------------
 
-    def get_acl(self, path: str, *, timeout_ms: float | None = None) -> Acl:
+    def get_acl(self, path: str, *, timeout_ms: Duration | None = None) -> Acl:
         """Read a znode's access control list.
 
         Raises:
@@ -970,7 +983,7 @@ class Client:
         acl: Sequence[AclEntry],
         *,
         version: int | None = None,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Stat:
         """Replace the access control list of a znode; those below it keep theirs.
 
@@ -988,7 +1001,7 @@ class Client:
         acl = resolved(self._engine, acl, wire_path, path, due_ms)
         return self._call(requests.set_acl(wire_path, path, acl, version), self._left(due_ms))
 
-    def _call(self, request: requests.Request[T], timeout_ms: float | None) -> T:
+    def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> T:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
         return self._engine.call(request)
@@ -997,7 +1010,7 @@ class Client:
         self,
         condition: requests.Request[None],
         write: requests.Request[T],
-        timeout_ms: float | None,
+        timeout_ms: Duration | None,
     ) -> T:
         multi = conditional(write, condition)
         multi.due_ms = self._due(timeout_ms)

@@ -6,6 +6,7 @@ import ssl
 from collections.abc import Iterable
 from typing import cast
 
+from quorate.client.address import Duration
 from quorate.client.settings import read_settings
 from quorate.client.sync.client import Client
 from quorate.client.sync.engine import Engine
@@ -17,12 +18,12 @@ def connect(
     hosts: str | Iterable[str] | None = None,
     *,
     lazy: bool = False,
-    session_timeout_ms: float | None = None,
-    request_timeout_ms: float | None = None,
+    session_timeout_ms: Duration | None = None,
+    request_timeout_ms: Duration | None = None,
     auth: tuple[str, str] | Sasl | None = None,
     tls: ssl.SSLContext | bool | None = None,
     exactly_once: bool | None = None,
-    hangup_timeout_ms: float | None = None,
+    hangup_timeout_ms: Duration | None = None,
 ) -> Client:
     """Create a blocking client. It connects when opened: ``with quorate.connect_sync() as client``.
 

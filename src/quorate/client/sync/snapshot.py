@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
 
-from quorate.client.address import milliseconds
+from quorate.client.address import Duration, milliseconds
 from quorate.client.core import cuts
 from quorate.client.core.cuts import Cut
 from quorate.client.core.requests import Kind, Request
@@ -43,8 +43,8 @@ class Snapshot:
         self,
         engine: Engine,
         client_on: Callable[[Engine], Client],
-        max_age_ms: float,
-        timeout_ms: float | None,
+        max_age_ms: Duration,
+        timeout_ms: Duration | None,
     ) -> None:
         engine.due(timeout_ms)  # refuses a wrong value now
         self._engine, self._timeout_ms = engine, timeout_ms
@@ -65,41 +65,41 @@ class Snapshot:
     def __exit__(self, *_: object) -> None:
         self._view.cut = None
 
-    def get(self, path: str, *, timeout_ms: float | None = None) -> Znode:
+    def get(self, path: str, *, timeout_ms: Duration | None = None) -> Znode:
         """Read a znode: ``.data``, ``.stat`` and ``.version``."""
         return self._reader.get(path, timeout_ms=timeout_ms)
 
-    def exists(self, path: str, *, timeout_ms: float | None = None) -> Stat | None:
+    def exists(self, path: str, *, timeout_ms: Duration | None = None) -> Stat | None:
         """The Stat of a znode; None when there was none."""
         return self._reader.exists(path, timeout_ms=timeout_ms)
 
-    def children(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    def children(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The names of a znode's children, sorted."""
         return self._reader.children(path, timeout_ms=timeout_ms)
 
-    def children_data(self, path: str, *, timeout_ms: float | None = None) -> dict[str, Znode]:
+    def children_data(self, path: str, *, timeout_ms: Duration | None = None) -> dict[str, Znode]:
         """A znode's children by name, sorted, each with its data and Stat."""
         return self._reader.children_data(path, timeout_ms=timeout_ms)
 
-    def descendants(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
+    def descendants(self, path: str, *, timeout_ms: Duration | None = None) -> list[str]:
         """The paths of a znode's descendants, parents before their children."""
         return self._reader.descendants(path, timeout_ms=timeout_ms)
 
-    def count(self, path: str, *, timeout_ms: float | None = None) -> int:
+    def count(self, path: str, *, timeout_ms: Duration | None = None) -> int:
         """How many znodes were below a znode."""
         return self._reader.count(path, timeout_ms=timeout_ms)
 
-    def get_acl(self, path: str, *, timeout_ms: float | None = None) -> Acl:
+    def get_acl(self, path: str, *, timeout_ms: Duration | None = None) -> Acl:
         """Read a znode's access control list."""
         return self._reader.get_acl(path, timeout_ms=timeout_ms)
 
     @overload
     def object(  # type: ignore[overload-overlap, unused-ignore]
-        self, path: str, cls: type[S], *, timeout_ms: float | None = None
+        self, path: str, cls: type[S], *, timeout_ms: Duration | None = None
     ) -> Handle[S]: ...
     @overload
-    def object(self, path: str, cls: type[T], *, timeout_ms: float | None = None) -> T: ...
-    def object(self, path: str, cls: type[Any], *, timeout_ms: float | None = None) -> Any:
+    def object(self, path: str, cls: type[T], *, timeout_ms: Duration | None = None) -> T: ...
+    def object(self, path: str, cls: type[Any], *, timeout_ms: Duration | None = None) -> Any:
         """A handle for the queries of a replicated object; its commands are refused."""
         return self._reader.object(path, cls, reads="local", timeout_ms=timeout_ms)
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Sequence
+from datetime import timedelta
 from typing import Any, Final, Generic, Self, TypeVar
 
-from quorate.client.address import encode_path
+from quorate.client.address import Duration, encode_path, from_timedelta
 from quorate.client.core import requests
 from quorate.client.core.draft import Draft, Reruns, created_stat, is_doubtful
 from quorate.client.errors import (
@@ -69,7 +70,11 @@ class Transaction:
     """
 
     def __init__(
-        self, engine: Engine, root: str, under: Hold | None = None, timeout_ms: float | None = None
+        self,
+        engine: Engine,
+        root: str,
+        under: Hold | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         if under is not None and getattr(under, "engine", None) is not engine:
             raise UsageError(
@@ -145,7 +150,7 @@ class Transaction:
         ephemeral: bool = False,
         sequential: bool = False,
         container: bool = False,
-        ttl_ms: int | None = None,
+        ttl_ms: int | timedelta | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Result[Created]:
         """Create a znode; the result is its path, with ``.stat`` and ``.fence``.
@@ -160,7 +165,7 @@ class Transaction:
             ephemeral=ephemeral,
             sequential=sequential,
             container=container,
-            ttl_ms=ttl_ms,
+            ttl_ms=from_timedelta(ttl_ms),
         )
         request = requests.create(part, wire_path, path)
         return self._add(request, wire_path, bytes(data), sequential=sequential)
@@ -318,7 +323,7 @@ def transact(
     root: str,
     function: Callable[[Transaction], T],
     under: Hold | None,
-    timeout_ms: float | None,
+    timeout_ms: Duration | None,
 ) -> T:
     """Run ``function`` in a transaction; on a conflict, back off and retry until the deadline."""
     given: object = function

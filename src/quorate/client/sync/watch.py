@@ -6,6 +6,7 @@ from __future__ import annotations
 import weakref
 from typing import Self
 
+from quorate.client.address import Duration
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.errors import ClientClosed, shown_path
 from quorate.client.sync.engine import Engine
@@ -32,7 +33,7 @@ class Watch:
         self._open(None)
         return self
 
-    def next(self, *, timeout_ms: float | None = None) -> Event:
+    def next(self, *, timeout_ms: Duration | None = None) -> Event:
         """Wait for the next event.
 
         Raises:
@@ -47,7 +48,7 @@ class Watch:
             raise ClientClosed(f"the watch on {shown_path(self.path)} or its client is closed")
         return event
 
-    def skip(self, *, timeout_ms: float | None = None) -> None:
+    def skip(self, *, timeout_ms: Duration | None = None) -> None:
         """Register the watch if necessary, and discard unread events. Use it just before a read."""
         self._open(self._engine.due(timeout_ms))
         self._inbox.items.clear()
@@ -111,7 +112,7 @@ class States:
     def __iter__(self) -> Self:
         return self
 
-    def next(self, *, timeout_ms: float | None = None) -> State:
+    def next(self, *, timeout_ms: Duration | None = None) -> State:
         """Wait for the next state; raises as ``Watch.next`` does."""
         state = self._engine.next(self._inbox, self._engine.due(timeout_ms))
         if state is None:

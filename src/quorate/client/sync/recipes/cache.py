@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from quorate.client.address import encode_path
+from quorate.client.address import Duration, encode_path
 from quorate.client.caching import ADVICE, Caching
 from quorate.client.core.cache import Writer, lock_of
 from quorate.client.core.participant import RETRY_MS, Participant
@@ -69,7 +69,7 @@ class Cache:
         self._caching = Caching(path, root)
         weakref.finalize(self, self._caching.close).atexit = False  # exit handlers may read
 
-    def get(self, *, timeout_ms: float | None = None) -> Znode | None:
+    def get(self, *, timeout_ms: Duration | None = None) -> Znode | None:
         """The znode, or None if missing. It reflects every completed write through any cache.
 
         Raises:
@@ -90,7 +90,7 @@ class Cache:
         *,
         version: int | None = None,
         if_unchanged: Znode | Stat | None = None,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> Stat:
         """As ``Client.set``, once every cache has dropped its copy or lost its lease.
 
@@ -118,7 +118,7 @@ class Cache:
         version: int | None = None,
         if_unchanged: Znode | Stat | None = None,
         missing_ok: bool = False,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         """As ``Client.delete``, once every cache has dropped its copy or lost its lease."""
         try:

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
+from quorate.client.address import Duration
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,
@@ -60,7 +61,7 @@ class Election:
                     work_logger.exception("election %s: the work failed; resigned", self.path)
                     raise
 
-    def leader(self, *, timeout_ms: float | None = None) -> Contender | None:
+    def leader(self, *, timeout_ms: Duration | None = None) -> Contender | None:
         """The leader, or None. While a ``delay_ms`` runs, the candidate that will lead next."""
         return next(iter(self._lock.contenders(timeout_ms=timeout_ms)), None)
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable
 
+from quorate.client.address import Duration
 from quorate.client.core.contender import ContenderCore
 from quorate.client.sync.engine import Engine
 from quorate.errors import UsageError
@@ -52,7 +53,7 @@ class Hold:
             raise UsageError(f"on_lost takes a plain function without arguments, not {call!r}")
         self.engine.on_lost(self.contender, call)
 
-    def wait_over(self, *, timeout_ms: float | None = None) -> bool:
+    def wait_over(self, *, timeout_ms: Duration | None = None) -> bool:
         """Wait until the hold is lost or released; return False if it outlasts the timeout."""
         return self.engine.until(
             self.contender, lambda: not self.is_sure, self.engine.due(timeout_ms)

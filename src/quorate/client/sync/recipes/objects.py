@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast
 
-from quorate.client.address import encode_path
+from quorate.client.address import Duration, encode_path
 from quorate.client.core import calls, requests
 from quorate.client.core.put_off import PAUSE_MIN_MS, next_pause_ms
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
@@ -48,7 +48,7 @@ class ObjectLink:
         *,
         reads: str = "linearizable",
         acl: Sequence[AclEntry] = OPEN_ACL,
-        timeout_ms: float | None = None,
+        timeout_ms: Duration | None = None,
     ) -> None:
         if reads not in ("linearizable", "local"):
             raise UsageError(f'reads is "linearizable" or "local", not {reads!r}')

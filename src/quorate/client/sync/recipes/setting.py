@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
-from quorate.client.address import encode_path
+from quorate.client.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.errors import ClientClosed, TimedOut, Unreachable, shown_path
@@ -48,7 +48,7 @@ class _Reader(Generic[T]):
     def __init__(self, client: Client, decoding: Decoding[T]) -> None:
         self._client, self._decoding, self._last = client, decoding, decoding.missing
 
-    def read(self, timeout_ms: float | None) -> T:
+    def read(self, timeout_ms: Duration | None) -> T:
         znode = get_or_none(self._client, self._decoding.path, timeout_ms)
         self._last = self._decoding.after(self._last, znode)
         return self._last.value
@@ -71,7 +71,7 @@ class Setting(Changes[T]):
         self._copy: _Copy[T] | None = None
         self._is_closed = False
 
-    def get(self, *, timeout_ms: float | None = None) -> T:
+    def get(self, *, timeout_ms: Duration | None = None) -> T:
         """The current value, for as many threads as you like. It is read only after a change.
 
         During an outage it is the last one known.
