@@ -10,6 +10,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import settings
@@ -27,6 +28,14 @@ settings.load_profile("ci")
 sys.dont_write_bytecode = False
 
 pytest_plugins = ["support.tiers", "support.alone", "support.failures", "support.hints"]
+
+
+@pytest.fixture
+def traces(monkeypatch: pytest.MonkeyPatch) -> Iterator[object]:
+    """Collect the spans of this test's clients, also in virtual time (``support/traces.py``)."""
+    from support.traces import traced
+
+    yield from traced(monkeypatch)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -23,6 +23,7 @@ class Environment:
     random: Random = SystemRandom()  # leaves the program's own sequence alone, and survives a fork
     now_ms = staticmethod(clock.now_ms)
     own_note = staticmethod(naming.own_note)
+    is_traced = True  # if the program has set a tracer provider (``tracing.py``)
 
     def noted(self, make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
         """Wrap the factory ``make`` so that it gets ``note=``, the data of a participant's znode.

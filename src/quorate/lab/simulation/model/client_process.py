@@ -227,6 +227,8 @@ class _Link:
 class VirtualEngine(Engine):
     """The asyncio engine with the clocks, randomness, name and connections of a simulation."""
 
+    is_traced = False  # the ids of spans are random, and travel in messages
+
     def __init__(self, process: ClientProcess, settings: SessionSettings) -> None:
         self._process, self._world = process, process.world
         self.random = Random(process.route.rng.bytes(16))  # noqa: S311 - repeatable on purpose
