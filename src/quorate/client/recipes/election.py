@@ -36,6 +36,7 @@ class Election:
         self.path: str = lock.path
         self._client, self._engine = client, engine
         self._lock = lock
+        lock._kind = "election"  # noqa: SLF001 - for its spans
 
     async def run(self, work: Callable[[Hold], Awaitable[T]]) -> T:
         """Be a candidate, and call ``work(term)`` in every term that this candidate wins.

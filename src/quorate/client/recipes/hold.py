@@ -8,6 +8,7 @@ from collections.abc import Callable
 from quorate.client.address import Duration
 from quorate.client.core.contender import ContenderCore
 from quorate.client.engine import Engine
+from quorate.client.lock_spans import HoldSpan
 from quorate.errors import UsageError
 
 
@@ -18,6 +19,8 @@ class Hold:
         fence: higher than that of every earlier exclusive holder; a fencing token.
         path: a znode that exists only during this hold; any client's transaction can check it.
     """
+
+    _span: HoldSpan | None = None
 
     def __init__(self, engine: Engine, contender: ContenderCore) -> None:
         self.fence: int = contender.fence
@@ -63,4 +66,10 @@ class Hold:
 
         If the service does not answer, this returns and the client keeps trying.
         """
-        await self.engine.leave(self.contender)
+        try:
+            if self._span is not None:
+                self._span.is_releasing = True
+            await self.engine.leave(self.contender)
+        finally:
+            if self._span is not None:
+                self._span.end()

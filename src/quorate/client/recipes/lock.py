@@ -9,6 +9,7 @@ from functools import wraps
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
+from quorate.client import tracing
 from quorate.client.address import Duration, join
 from quorate.client.caller import check_decorated, checked_work
 from quorate.client.core.contender import ContenderCore
@@ -25,6 +26,7 @@ from quorate.client.errors import (
     Unreachable,
     shown_path,
 )
+from quorate.client.lock_spans import HoldSpan, kind_of
 from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.recipes.blocks import Blocks
 from quorate.client.recipes.follow import read_queue
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 MaybeHold = Hold | None
+H = TypeVar("H", bound=MaybeHold)
 
 HOLDERS_MAX: Final = 16
 INQUIRY_TIMEOUT_MS: Final = 500
@@ -68,6 +71,7 @@ class Lock(Blocks):
         self._engine = engine
         self._contender = contender
         self._timeout_ms = timeout_ms
+        self._kind = kind_of(first)
         super().__init__(self.path)
 
     async def acquire(self, *, timeout_ms: Duration | None = None) -> Hold:
@@ -109,6 +113,38 @@ class Lock(Blocks):
     async def _acquire(
         self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
     ) -> Hold:
+        if tracing.is_on(self._engine):
+            return await self._traced(self._wait, worker, statement, timeout_ms)
+        return await self._wait(worker, statement, timeout_ms)
+
+    async def _try_acquire(
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
+    ) -> Hold | None:
+        if tracing.is_on(self._engine):
+            return await self._traced(self._try, worker, statement, timeout_ms)
+        return await self._try(worker, statement, timeout_ms)
+
+    async def _traced(self, attempt: Callable[..., Awaitable[H]], *arguments: object) -> H:
+        attributes = {"quorate.path": self.path, "quorate.lock.kind": self._kind}
+        wait = tracing.start(self._engine, "lock wait", attributes)
+        hold: MaybeHold = None
+        try:
+            hold = result = await attempt(*arguments)
+            wait.set("quorate.lock.acquired", hold is not None)
+            wait.end()
+            if hold is not None:
+                hold._span = HoldSpan(self._engine, hold.contender, attributes)  # noqa: SLF001
+        except BaseException as error:
+            if hold is not None:  # a signal handler has raised
+                self._engine.abandon(hold.contender)
+            wait.set("quorate.lock.acquired", False)
+            wait.end(error)
+            raise
+        return result
+
+    async def _wait(
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None
+    ) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
         hold, contender = await self._contend(
             timeout_ms or None, worker, statement, wait=timeout_ms is None or bool(timeout_ms)
@@ -117,8 +153,8 @@ class Lock(Blocks):
             raise await self._timeout_error(contender)
         return hold
 
-    async def _try_acquire(
-        self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
+    async def _try(
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None
     ) -> Hold | None:
         timeout_ms = timeout_ms or self._timeout_ms or None
         hold, _ = await self._contend(timeout_ms, worker, statement, wait=False)

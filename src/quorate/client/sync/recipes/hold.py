@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from quorate.client.address import Duration
 from quorate.client.core.contender import ContenderCore
+from quorate.client.lock_spans import HoldSpan
 from quorate.client.sync.engine import Engine
 from quorate.errors import UsageError
 
@@ -19,6 +20,8 @@ class Hold:
         fence: higher than that of every earlier exclusive holder; a fencing token.
         path: a znode that exists only during this hold; any client's transaction can check it.
     """
+
+    _span: HoldSpan | None = None
 
     def __init__(self, engine: Engine, contender: ContenderCore) -> None:
         self.fence: int = contender.fence
@@ -64,4 +67,10 @@ class Hold:
 
         If the service does not answer, this returns and the client keeps trying.
         """
-        self.engine.leave(self.contender)
+        try:
+            if self._span is not None:
+                self._span.is_releasing = True
+            self.engine.leave(self.contender)
+        finally:
+            if self._span is not None:
+                self._span.end()

@@ -10,6 +10,7 @@ from functools import wraps
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
+from quorate.client import tracing
 from quorate.client.address import Duration, join
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.session import session_of
@@ -24,6 +25,7 @@ from quorate.client.errors import (
     Unreachable,
     shown_path,
 )
+from quorate.client.lock_spans import HoldSpan, kind_of
 from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.statements import Statement, entering
 from quorate.client.sync.caller import check_decorated, checked_work
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 MaybeHold = Hold | None
+H = TypeVar("H", bound=MaybeHold)
 
 HOLDERS_MAX: Final = 16
 INQUIRY_TIMEOUT_MS: Final = 500
@@ -69,6 +72,7 @@ class Lock(Blocks):
         self._engine = engine
         self._contender = contender
         self._timeout_ms = timeout_ms
+        self._kind = kind_of(first)
         super().__init__(self.path)
 
     def acquire(self, *, timeout_ms: Duration | None = None) -> Hold:
@@ -110,6 +114,38 @@ class Lock(Blocks):
     def _acquire(
         self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
     ) -> Hold:
+        if tracing.is_on(self._engine):
+            return self._traced(self._wait, worker, statement, timeout_ms)
+        return self._wait(worker, statement, timeout_ms)
+
+    def _try_acquire(
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
+    ) -> Hold | None:
+        if tracing.is_on(self._engine):
+            return self._traced(self._try, worker, statement, timeout_ms)
+        return self._try(worker, statement, timeout_ms)
+
+    def _traced(self, attempt: Callable[..., H], *arguments: object) -> H:
+        attributes = {"quorate.path": self.path, "quorate.lock.kind": self._kind}
+        wait = tracing.start(self._engine, "lock wait", attributes)
+        hold: MaybeHold = None
+        try:
+            hold = result = attempt(*arguments)
+            wait.set("quorate.lock.acquired", hold is not None)
+            wait.end()
+            if hold is not None:
+                hold._span = HoldSpan(self._engine, hold.contender, attributes)  # noqa: SLF001
+        except BaseException as error:
+            if hold is not None:  # a signal handler has raised
+                self._engine.abandon(hold.contender)
+            wait.set("quorate.lock.acquired", False)
+            wait.end(error)
+            raise
+        return result
+
+    def _wait(
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None
+    ) -> Hold:
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
         hold, contender = self._contend(
             timeout_ms or None, worker, statement, wait=timeout_ms is None or bool(timeout_ms)
@@ -118,8 +154,8 @@ class Lock(Blocks):
             raise self._timeout_error(contender)
         return hold
 
-    def _try_acquire(
-        self, worker: object, statement: Statement | None, timeout_ms: Duration | None = None
+    def _try(
+        self, worker: object, statement: Statement | None, timeout_ms: Duration | None
     ) -> Hold | None:
         timeout_ms = timeout_ms or self._timeout_ms or None
         hold, _ = self._contend(timeout_ms, worker, statement, wait=False)
