@@ -56,3 +56,15 @@ def test_systemd_understands_the_units(tmp_path: Path) -> None:
     )
     about_ours = [line for line in done.stderr.splitlines() if any(name in line for name in units)]
     assert (done.returncode, about_ours) == (0, []), done.stderr
+
+
+@pytest.mark.parametrize(("page", "example"), [("celery.md", "beat")])
+def test_the_listings_of_a_frameworks_page_are_files_of_its_example(
+    page: str, example: str
+) -> None:
+    """tests/process/applications runs those. A listing may be a part of its file."""
+    listings = BLOCK.findall(PAGE.with_name(page).read_text(encoding="utf-8"))
+    assert listings
+    for _, code in listings:
+        first, _, text = code.partition("\n")
+        assert text in (EXAMPLES.with_name(example) / first.removeprefix("# ")).read_text(), first
