@@ -60,10 +60,14 @@ def _frame(value: Any) -> Form:
 
 
 def _without_lock(data: bytes) -> bytes:
-    """``test_mixed_workers.py`` shows that real workers of d4f4c14a ignore ``Joint.lock``."""
+    """``test_mixed_workers.py`` shows that real workers of d4f4c14a ignore the later fields."""
     ask = msgpack.decode(data)
     ask[1 + wire.Ask.__struct_fields__.index("joint")].pop()
-    return msgpack.encode(ask)
+    return msgpack.encode(ask[: 1 + wire.Ask.__struct_fields__.index("receipt")])
+
+
+def _without_level(data: bytes) -> bytes:
+    return msgpack.encode(msgpack.decode(data)[: 1 + wire.Proof.__struct_fields__.index("level")])
 
 
 def _of_machine(value: Any) -> Form:
@@ -144,7 +148,9 @@ FORMS = {
     "actor letter": _of_actor(_LETTER),
     "actor trial": _of_actor(actor_records.Trial(_LETTER, "mail", True, 2)),
     "actor hello": _frame(wire.Hello(1, "caller", b"nonce")),
-    "actor proof": _frame(wire.Proof(b"nonce", wire.digest(b"secret", b"role", "a:1", b"1", b"2"))),
+    "actor proof": _frame(
+        wire.Proof(b"nonce", wire.digest(b"secret", b"role", "a:1", b"1", b"2"))
+    )._replace(as_released=_without_level),
     "actor ask": _frame(
         wire.Ask("id", 8_000, _ANN, b"pay \x90", False, _JOINT, 2, 3, 4, 5, True)
     )._replace(as_released=_without_lock),

@@ -106,6 +106,11 @@ class ActorClass:
         """Whether the method that the encoded call ``asked`` names can suspend."""
         return asked.startswith(self._awaiting)
 
+    def parameters(self, asked: bytes) -> list[str]:
+        """The names of the parameters of that method; none if the class lacks it."""
+        method = self.methods.get(asked[: asked.find(b" ")])
+        return [] if method is None else list(method.signature.parameters)
+
     def private_names(self, asked: bytes) -> frozenset[str]:
         """The ``_`` attributes that the method of the encoded call ``asked`` may use."""
         return self._private.get(asked[: asked.find(b" ")], frozenset())

@@ -3,23 +3,41 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Final,
+    Literal,
+    NamedTuple,
+    ParamSpec,
+    TypeVar,
+    TypeVarTuple,
+    cast,
+)
 from zoneinfo import ZoneInfo
 
 from quorate.actors.classes import calendar_of
 from quorate.actors.core.method_run import Callee, MethodRun
 from quorate.actors.fenced_work import FencedWork
 from quorate.actors.leaked_tasks import is_awaited_by
-from quorate.client.actor_handles import RUNNING, TIMEOUT_MS, WORK, Handle, Stub, message_of
-from quorate.client.address import Duration, from_timedelta
+from quorate.client.actor_handles import (
+    RUNNING,
+    TIMEOUT_MS,
+    WORK,
+    Handle,
+    Stub,
+    message_of,
+    span_of,
+)
+from quorate.client.address import Duration
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
-from quorate.client.core.actors.identity import Description
+from quorate.client.core.actors.message import Message
 from quorate.errors import CallFailed, UsageError
+from quorate.protocol.actor_layout import KEY_BYTES_MAX
 from quorate.protocol.actor_records import Reminder
 
 if TYPE_CHECKING:
@@ -27,10 +45,10 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 A = TypeVar("A")
+Ts = TypeVarTuple("Ts")
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS: Final = timedelta(milliseconds=1)
-_SPAN_MS_MAX: Final = 1_000 * 365 * 86_400_000
 _HANDLES_MAX: Final = 1_024
 _CALL_MS: Final = 1_000
 """A call of background work that takes so long may be waiting for the actor of that work."""
@@ -41,7 +59,8 @@ class ThisCall(NamedTuple):
 
     Attributes:
         key: the actor's key.
-        id: stays the same if the method runs again; use it as an idempotency key elsewhere.
+        id: stays the same if the method runs again, also for a repeat with the same
+            ``idempotency_key``; use it as an idempotency key elsewhere.
         fence: a fencing token, which rises whenever the actor's partition is taken anew.
         due: for a reminder, when this occurrence was due; else None.
         date: the worker's date now, which the fixture ``quorate_actors`` can advance.
@@ -93,11 +112,13 @@ class Running:
 
     def call(self, stub: Stub, asked: bytes, then: Callable[[Any], None]) -> Stop:
         """Begin a call to an actor: in the running command's transaction, or else on its own."""
-        run, (_, kind, key, timeout_ms) = self.run, stub.target
+        run, (_, kind, key, timeout_ms, _, receipt) = self.run, stub.target
         if not run.is_over and key == run.actor.key and kind == run.actor.kind:
             self._refuse_in_hook()
         is_query = stub.method.is_query
-        callee = Callee(stub.described, key, asked, is_query, timeout_ms)
+        callee = Callee(
+            stub.described, key, asked, is_query, timeout_ms, b"" if is_query else receipt
+        )
         if is_query and run.joins_queries:
             return run.call(callee, then, for_update=self._may_update(stub))
         if not is_query:
@@ -118,10 +139,10 @@ class Running:
         methods, called = query.interface.methods, self.kind.called[self.run.job.method]
         return any(name in methods and not methods[name].is_query for name in called)
 
-    def send(self, cls: Description, key: str, asked: bytes) -> bool:
+    def send(self, message: Message) -> bool:
         """Send a message with the command's save; False if no command is running."""
         if self.run.is_open:
-            self.run.send(Callee(cls, key, asked))
+            self.run.send(message)
         self._refuse_if_undone()
         return self.run.is_open
 
@@ -155,17 +176,26 @@ def this_call() -> ThisCall:
     run = _running("this_call").run
     reminder, date = run.job.reminder, _EPOCH + run.host.date_ms() * _MS
     due = None if reminder is None else _EPOCH + reminder.due_ms * _MS
-    return ThisCall(run.actor.key, run.job.id, run.fence, due, date)
+    return ThisCall(run.actor.key, run.job.public_id, run.fence, due, date)
 
 
-def actor(key: str, cls: type[A], *, timeout_ms: Duration = TIMEOUT_MS) -> A:
-    """A handle of another actor. Calls that a command awaits are part of its transaction."""
+def actor(
+    key: str, cls: type[A], *, timeout_ms: Duration = TIMEOUT_MS, delay_ms: Duration = 0
+) -> A:
+    """A handle of another actor. Calls that a command awaits are part of its transaction.
+
+    Args:
+        key: any text of up to 256 bytes.
+        cls: the class of that actor.
+        timeout_ms: for each call.
+        delay_ms: the messages that are sent through this handle run no sooner than after this.
+    """
     handles = _running("actor").kind.handles
     try:
-        return cast("A", handles.get(key, cls, timeout_ms))
+        return cast("A", handles.get(key, cls, timeout_ms, delay_ms))
     except TypeError:  # an argument cannot be hashed; the handle says which is wrong
         pass
-    return cast("A", Handle(handles, key, cls, timeout_ms))
+    return cast("A", Handle(handles, key, cls, timeout_ms, delay_ms))
 
 
 def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs) -> None:
@@ -178,13 +208,14 @@ def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.k
     """
     running = _running("send")
     stub = method if isinstance(method, Stub) else _stub_of_own_method(running, method, "send")
-    running.run.send(Callee(*message_of(stub, args, kwargs)))
+    running.run.send(message_of(stub, args, kwargs))
 
 
 def remind(
-    method: Callable[[], Awaitable[object]],
+    method: Callable[[*Ts], Awaitable[object]],
     /,
-    *,
+    *args: *Ts,
+    name: str | None = None,
     after_ms: Duration | None = None,
     at: datetime | None = None,
     every_ms: Duration | None = None,
@@ -192,12 +223,15 @@ def remind(
     zone: str | ZoneInfo = "UTC",
     missed: Literal["once", "all"] = "once",
 ) -> None:
-    """Run a command of ``self`` later. It is saved with this command, and replaces an earlier one.
+    """Run a command of ``self`` later. The reminder is saved with this command.
 
-    Setting the same ``every_ms`` or ``cron`` again, without a first date, changes nothing.
+    It replaces the one of the same name. Setting the same call with the same ``every_ms`` or
+    ``cron`` again, without a first date, changes nothing.
 
     Args:
-        method: a command without arguments.
+        method: a command of ``self``.
+        *args: its arguments, by position.
+        name: any text of up to 256 bytes; by default the name of the method.
         after_ms: when it first runs; by default after one period, or at the first match.
         at: when it first runs, as a date with a time zone.
         every_ms: the period in which it runs again.
@@ -207,13 +241,17 @@ def remind(
     """
     running = _running("remind")
     running.run.require_open("quorate.remind")
-    name = _reminder_name(running, method, "remind")
+    stub = _stub_of_own_method(running, method, "remind")
+    asked = message_of(stub, args, {}).asked
+    name = stub.method.name if name is None else _checked_name(name)
+    if name == stub.method.name and not args:
+        asked = b""  # the form that every release reads
     if missed not in ("once", "all"):
         raise UsageError(f'missed is "once" or "all", not {missed!r}')
     if (after_ms is not None and at is not None) or (every_ms is not None and cron is not None):
         raise UsageError("give at most one of after_ms and at, and one of every_ms and cron")
     date_ms = running.run.host.date_ms()
-    period_ms = 0 if every_ms is None else _checked_ms("every_ms", every_ms, 1)
+    period_ms = 0 if every_ms is None else span_of("every_ms", every_ms, 1)
     calendar = None if cron is None else calendar_of(cron, str(zone))
     if at is not None:
         given: object = at
@@ -221,21 +259,25 @@ def remind(
             raise UsageError(f"at is a datetime with a time zone, not {at!r}")
         due_ms: int | None = max(-((_EPOCH - at) // _MS), 1)
     elif after_ms is not None:
-        due_ms = date_ms + _checked_ms("after_ms", after_ms, 0)
+        due_ms = date_ms + span_of("after_ms", after_ms, 0)
     else:
         due_ms = calendar.after(date_ms) if calendar else period_ms and date_ms + period_ms
     if not due_ms:
         raise UsageError("say when the reminder is due: after_ms, at, every_ms or cron")
-    reminder = Reminder(due_ms, period_ms, cron or "", str(zone), missed == "all")
+    reminder = Reminder(due_ms, period_ms, cron or "", str(zone), missed == "all", asked)
     running.run.remind(name, reminder, has_date=at is not None or after_ms is not None)
 
 
-def forget(method: Callable[[], Awaitable[object]] | str, /) -> None:
-    """Remove the reminder for a command of ``self``. Give a name if the method no longer exists."""
+def forget(method: Callable[..., Awaitable[object]] | str, /) -> None:
+    """Remove a reminder, if it is set: by its name, or by its command if it was given no name."""
     running = _running("forget")
     running.run.require_open("quorate.forget")
-    name = method if isinstance(method, str) else _reminder_name(running, method, "forget")
-    running.run.forget(name)
+    if isinstance(method, str):
+        running.run.forget(method)
+    elif (found := _stub_of_own_method(running, method, "forget").method).is_query:
+        raise UsageError(f"{found.title} is a query, so it has no reminder")
+    else:
+        running.run.forget(found.name)
 
 
 def deactivate() -> None:
@@ -265,17 +307,10 @@ def _stub_of_own_method(running: Running, method: Any, what: str) -> Stub:
     raise UsageError(f"quorate.{what} takes a command of self{handles}, uncalled; not {method!r}")
 
 
-def _reminder_name(running: Running, method: Any, what: str) -> str:
-    stub = _stub_of_own_method(running, method, what)
-    message_of(stub, (), {})  # refuses a query, and a command that needs arguments
-    return stub.method.name
-
-
-def _checked_ms(name: str, value: object, least: int) -> int:
-    value = from_timedelta(value)
-    is_number = isinstance(value, (int, float)) and not isinstance(value, bool)
-    if not (is_number and least <= cast("float", value) <= _SPAN_MS_MAX):
+def _checked_name(name: object) -> str:
+    is_text = isinstance(name, str) and name.encode(errors="replace").decode() == name
+    if not (is_text and 0 < len(cast("str", name).encode()) <= KEY_BYTES_MAX):
         raise UsageError(
-            f"{name} is a number of milliseconds from {least} to 1,000 years, not {value!r}"
+            f"a reminder's name is text of 1 to {KEY_BYTES_MAX} bytes, not {name!r:.300}"
         )
-    return math.ceil(cast("float", value))
+    return str.__str__(cast("str", name))

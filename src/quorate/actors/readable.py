@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.actors.classes import ActorClass
-from quorate.actors.core.backlog import NO_ARGUMENTS
 from quorate.errors import QuorateError
 from quorate.objects.values import Unfit
 from quorate.protocol import actor_records as records
@@ -20,13 +19,13 @@ _FOREIGN: Final = "its znode holds other data, or a later form"
 
 
 def check_record(kind: ActorClass, data: bytes) -> Iterator[tuple[str | None, str]]:
-    """Why the state (None), and each reminder by its method, cannot be read; "" if it can."""
+    """Why the state (None), and each reminder by its name, cannot be read; "" if it can."""
     if (record := records.decode(data, Record)) is None:
         yield None, _FOREIGN
         return
     yield None, _check_state(kind, record.state)
-    for method, reminder in record.reminders.items():
-        yield method, _check_job(kind, method.encode() + NO_ARGUMENTS, reminder)
+    for name, reminder in record.reminders.items():
+        yield name, _check_job(kind, reminder.call(name), reminder)
 
 
 def check_letter(kind: ActorClass, data: bytes) -> str:

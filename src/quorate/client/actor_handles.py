@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextvars import ContextVar
 from functools import partial
@@ -15,14 +16,16 @@ from typing import (
     ParamSpec,
     Protocol,
     TypeVar,
+    cast,
 )
 
 from quorate.client.actor_descriptions import description_of
 from quorate.client.actor_host import host_of
-from quorate.client.address import Duration, milliseconds
+from quorate.client.address import Duration, from_timedelta, milliseconds
 from quorate.client.core.actors.caller import Caller, Then
 from quorate.client.core.actors.host import Stop
-from quorate.client.core.actors.identity import Description
+from quorate.client.core.actors.message import Message
+from quorate.client.core.actors.receipts import receipt_for
 from quorate.client.core.actors.wire import Reply
 from quorate.client.driver import Driver
 from quorate.errors import UsageError
@@ -39,6 +42,7 @@ R = TypeVar("R")
 A = TypeVar("A")
 
 TIMEOUT_MS: Final = 30_000
+_SPAN_MS_MAX: Final = 1_000 * 365 * 86_400_000
 
 
 class WorkerScope(Protocol):
@@ -62,7 +66,7 @@ class Running(Protocol):
         """
         ...
 
-    def send(self, cls: Description, key: str, asked: bytes) -> bool:
+    def send(self, message: Message) -> bool:
         """Queue a message to commit with the running command; return False if no command runs."""
         ...
 
@@ -89,7 +93,13 @@ class Handle:
     """A proxy for one remote actor; its attributes are the actor's commands and queries."""
 
     def __init__(
-        self, scope: Scope | WorkerScope, key: object, cls: type, timeout_ms: Duration
+        self,
+        scope: Scope | WorkerScope,
+        key: object,
+        cls: type,
+        timeout_ms: Duration,
+        delay_ms: Duration = 0,
+        idempotency_key: str | None = None,
     ) -> None:
         if not isinstance(key, str):
             raise UsageError(f"an actor's key is a str, not {key!r}; pass the key first")
@@ -101,7 +111,12 @@ class Handle:
             raise UsageError(f"a key has at most {KEY_BYTES_MAX} bytes, and this has {size_bytes}")
         interface = interface_of(cls, is_async=True)
         target = Target(
-            scope, interface.name, str.__str__(key), milliseconds("timeout_ms", timeout_ms)
+            scope,
+            interface.name,
+            key := str.__str__(key),
+            milliseconds("timeout_ms", timeout_ms),
+            span_of("delay_ms", delay_ms, 0),
+            receipt_for(interface.name, key, idempotency_key),
         )
         vars(self).update(_target=target, _interface=interface)
 
@@ -129,12 +144,14 @@ class Handle:
 
 
 class Target(NamedTuple):
-    """The actor that a handle calls (class name and key), through which client, and the timeout."""
+    """The actor that a handle calls (class name and key), through which client, and its options."""
 
     scope: Scope | WorkerScope
     kind: str
     key: str
     timeout_ms: int
+    delay_ms: int
+    receipt: bytes
 
 
 class Stub:
@@ -160,13 +177,18 @@ class Stub:
             )
         return asked
 
+    def _refusal_of_delay(self) -> UsageError:
+        return UsageError(f"only a message can have a delay; send {self!r}, or leave delay_ms out")
+
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Encode the arguments now; return a coroutine that calls the actor's method."""
+        if self.target.delay_ms:
+            raise self._refusal_of_delay()
         return self._call(self.encode(args, kwargs))
 
     def begin(self, caller: Caller, asked: bytes, then: Then) -> Stop:
         """Start a call outside any transaction; return a function that cancels it."""
-        (_, kind, key, timeout_ms), is_query = self.target, self.method.is_query
+        (_, kind, key, timeout_ms, _, receipt), is_query = self.target, self.method.is_query
         call = caller.call(
             kind,
             key,
@@ -175,6 +197,7 @@ class Stub:
             is_query=is_query,
             timeout_ms=timeout_ms,
             described=self.described,
+            receipt=b"" if is_query else receipt,
         )
         return partial(caller.cancel, call)
 
@@ -204,6 +227,8 @@ class BlockingStub(Stub):
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Call the method, and wait for its result."""
+        if self.target.delay_ms:
+            raise self._refusal_of_delay()
         asked, scope = self.encode(args, kwargs), self.target.scope
         assert isinstance(scope, Scope)
         self._tell_work()
@@ -249,12 +274,12 @@ class ActorHandle(Handle, Generic[A]):
         return self._stub(vars(self)["_interface"].method_for(function))
 
 
-def blocking_handle(scope: Scope, key: str, cls: type[A], timeout_ms: Duration) -> ActorHandle[A]:
+def blocking_handle(scope: Scope, key: str, cls: type[A], *options: Any) -> ActorHandle[A]:
     """Create an actor's proxy for the blocking client.
 
     If the actor has a method ``call`` or ``send``, that is used unless a function is passed first.
     """
-    handle: ActorHandle[A] = ActorHandle(scope, key, cls, timeout_ms)
+    handle: ActorHandle[A] = ActorHandle(scope, key, cls, *options)
     methods = vars(handle)["_interface"].methods
     for name in ("call", "send"):
         if name in methods:
@@ -267,20 +292,30 @@ def _dispatch(own: Stub, general: Callable[..., Any], /, *args: Any, **kwargs: A
     return (general if args and hasattr(args[0], "__code__") else own)(*args, **kwargs)
 
 
-def handle_of(scope: Scope, key: str, cls: type, timeout_ms: Duration) -> Any:
+def handle_of(scope: Scope, key: str, cls: type, *options: Any) -> Any:
     """Create an actor's proxy: awaitable for the asyncio client, blocking for the blocking one."""
     if isinstance(scope.engine, Driver):
-        return Handle(scope, key, cls, timeout_ms)
-    return blocking_handle(scope, key, cls, timeout_ms)
+        return Handle(scope, key, cls, *options)
+    return blocking_handle(scope, key, cls, *options)
 
 
-def message_of(
-    stub: Stub, args: Sequence[Any], kwargs: Mapping[str, Any]
-) -> tuple[Description, str, bytes]:
-    """Encode a message to an actor as (class, key, call); raise ``UsageError`` for a query."""
+def span_of(name: str, value: object, least: int) -> int:
+    """Validate a ``Duration`` that may last for years, and round it up to whole milliseconds."""
+    number = from_timedelta(value)
+    is_number = isinstance(number, (int, float)) and not isinstance(number, bool)
+    if not (is_number and least <= cast("float", number) <= _SPAN_MS_MAX):
+        raise UsageError(
+            f"{name} is a number of milliseconds from {least} to 1,000 years, not {value!r}"
+        )
+    return math.ceil(cast("float", number))
+
+
+def message_of(stub: Stub, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Message:
+    """Encode a message to an actor; raise ``UsageError`` for a query."""
     if stub.method.is_query:
         raise UsageError(f"{stub.method.title} is a query, and nobody would get its result")
-    return stub.described, stub.target.key, stub.encode(args, kwargs)
+    target, asked = stub.target, stub.encode(args, kwargs)
+    return Message(stub.described, target.key, asked, target.delay_ms, target.receipt)
 
 
 def posting(
@@ -297,8 +332,8 @@ def posting(
     async def post(driver: Driver) -> None:
         host = host_of(driver, scope.root)
         # A command's message commits with its state, or each retry of the command would send it.
-        if not (running and running.caller is host.caller and running.send(*message)):
-            await host.post(*message, due_ms)
+        if not (running and running.caller is host.caller and running.send(message)):
+            await host.post(message, due_ms)
 
     return post
 

@@ -9,21 +9,22 @@ from functools import partial
 from typing import Any, Final, TypeVar, cast
 
 from quorate.client.address import parse_hosts
+from quorate.client.core.actors import receipts
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Receiver, Stop, do_nothing
-from quorate.client.core.actors.identity import Description
+from quorate.client.core.actors.message import Message
 from quorate.client.core.cluster_date import ClusterDate
-from quorate.client.core.participant import Participant
-from quorate.client.core.requests import Callback, Request
+from quorate.client.core.participant import Participant, value_of
+from quorate.client.core.requests import Callback, Multi, Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.driver import Driver, Link
-from quorate.client.errors import CertificateRefused, NoNode, TimedOutBefore
+from quorate.client.errors import CertificateRefused, NodeExists, NoNode, TimedOutBefore
 from quorate.client.values import State
 from quorate.errors import UsageError
-from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import PARTITIONS, TLS, Actor, partition_of
+from quorate.protocol.actor_records import Receipt
 from quorate.protocol.job_record import SKEW_MAX_MS
 
 T = TypeVar("T")
@@ -153,25 +154,36 @@ class DriverHost:
             raise outcome
         return cast("T", outcome)
 
-    async def post(
-        self, described: Description, key: str, asked: bytes, due_ms: int | None
-    ) -> None:
-        """Save the encoded call ``asked`` as a znode in the inbox of an actor."""
-        kind = described.name
-        store, what = self.caller.store, f"send to {kind}({key!r})"
-        letter = records.encode(records.Letter(self.unique(12).hex(), asked, self.date_ms()))
-        for is_last in (False, True):
+    async def post(self, message: Message, due_ms: int | None) -> None:
+        """Save a message in its actor's inbox, unless its idempotency key was used before."""
+        kind, store = message.cls.name, self.caller.store
+        what, name = f"send to {kind}({message.key!r})", message.receipt.hex()
+        letter, has_repaired = message.letter(self), False
+        fingerprint = receipts.fingerprint_of(message.asked, (), is_message=True) if name else b""
+        while True:
             partitions = await self.run(
-                store.prepare(kind, self.partitions, described), due_ms, what
+                store.prepare(kind, self.partitions, message.cls), due_ms, what
             )
-            actor = Actor(kind, partition_of(key, partitions), key)
-            request = store.creation(actor.path("inbox") + "-", letter, sequential=True)
-            request.due_ms = due_ms
+            actor = Actor(kind, partition_of(message.key, partitions), message.key)
+            request: Request[Any] = store.posting(actor, letter)
             try:
+                if name:
+                    found = await self.run(receipts.look_up(store, actor, [name]), due_ms, what)
+                    if (first := value_of(found)[name]) is not None:
+                        if first.fingerprint != fingerprint:
+                            raise UsageError(f"{what}: {receipts.REUSED}")
+                        return
+                    receipt = receipts.creation(store, actor, name, Receipt(fingerprint))
+                    request = Multi([receipt, request])
+                request.due_ms = due_ms
                 await self._driver.call(request)
-            except NoNode:
-                if is_last:
+            except NodeExists:
+                if not name:
                     raise
+            except NoNode:
+                if has_repaired:
+                    raise
+                has_repaired = True
                 await self.run(store.repair(kind, actor.partition), due_ms, what)
             else:
                 return

@@ -6,8 +6,12 @@
     /actors/Account/17/lock/                       each note is an address
     /actors/Account/17/state/kann                  a ``Record``
     /actors/Account/17/inbox/kann-0000000042       a ``Letter``; ``failed`` has the same form
+    /actors/Account/17/inbox/d1798761600000-kann-0000000043   one that is delayed until that date
     /actors/Account/17/alarms/1798761600000-kann   empty: when the first reminder is due
     /actors/Account/17/trials/kann                 a ``Trial``
+    /actors/Account/17/receipts/9f86d081...        the ``Receipt`` of an idempotency key
+
+Workers of release 0.2 take the name of a delayed message for a foreign one, and leave it alone.
 
 A partition is never split between groups: a new holder reads without ``sync``, because its lock and
 its records share a log.
@@ -25,6 +29,8 @@ ROOT: Final = "/actors"
 SECRET: Final = f"{ROOT}/.secret"
 PARTITIONS: Final = 64
 FOLDERS: Final = ("lock", "state", "inbox", "failed", "alarms", "trials")
+RECEIPTS: Final = "receipts"
+"""A folder that a partition gets with its first idempotency key."""
 KEY_BYTES_MAX: Final = 256
 TLS: Final = "tls://"
 """Begins the address of a worker that speaks TLS."""
@@ -50,6 +56,15 @@ class Actor(NamedTuple):
         """Its alarm for this date."""
         return f"{folder_of(self.kind, self.partition, 'alarms')}/{due_ms}-{name_of(self.key)}"
 
+    def mail(self, due_ms: int = 0) -> str:
+        """What precedes the sequence number of a message to it; with a date, of a delayed one."""
+        delay = f"d{due_ms}-" if due_ms else ""
+        return f"{folder_of(self.kind, self.partition, 'inbox')}/{delay}{name_of(self.key)}-"
+
+    def receipt(self, name: str) -> str:
+        """The znode of one of its idempotency keys."""
+        return f"{folder_of(self.kind, self.partition, RECEIPTS)}/{name}"
+
 
 def folder_of(kind: str, partition: int, folder: str) -> str:
     """The path of one of ``FOLDERS``."""
@@ -70,7 +85,14 @@ def key_of(name: str) -> str | None:
 def parse_letter(name: str) -> tuple[int, str] | None:
     """The number and the key in the name of a message; None for a foreign name."""
     front, _, number = name.rpartition("-")
+    if front.startswith("d") and parse_alarm(front[1:]):
+        front = front.partition("-")[2]
     return _numbered(number, front)
+
+
+def delayed_until(name: str) -> int:
+    """The date in a name that ``parse_letter`` takes; 0 if the message has no delay."""
+    return int(name[1:].partition("-")[0]) if name[0] == "d" else 0
 
 
 def parse_alarm(name: str) -> tuple[int, str] | None:

@@ -11,6 +11,10 @@ T = TypeVar("T")
 
 STATE_BYTES_MAX: Final = 512 << 10
 ASKED_BYTES_MAX: Final = 512 << 10
+REMINDERS_MAX: Final = 1_000
+REMINDERS_BYTES_MAX: Final = 128 << 10
+"""For the names and arguments of an actor's reminders together; the record must fit a request."""
+NO_ARGUMENTS: Final = b" \x80"
 
 encode: Final = msgpack.encode
 
@@ -32,13 +36,23 @@ class State(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True,
 
 
 class Reminder(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """The next occurrence of a reminder, and its schedule. ``catches_up`` is ``missed="all"``."""
+    """The next occurrence of a reminder, and its schedule.
+
+    Attributes:
+        catches_up: it has ``missed="all"``.
+        asked: its call, as in a ``Letter``; empty if it has its method's name and no arguments.
+    """
 
     due_ms: int
     every_ms: int = 0
     cron: str = ""
     zone: str = "UTC"
     catches_up: bool = False
+    asked: bytes = b""
+
+    def call(self, name: str) -> bytes:
+        """What the reminder with this name asks for."""
+        return self.asked or name.encode() + NO_ARGUMENTS
 
 
 class Record(Struct, omit_defaults=True, forbid_unknown_fields=True, gc=False):
@@ -48,7 +62,7 @@ class Record(Struct, omit_defaults=True, forbid_unknown_fields=True, gc=False):
         state: None if it has never been saved.
         answers: by the id of each call that may be sent again, its caller's date and its answer.
         forgot_ms: the latest such date among the answers that were dropped unconfirmed.
-        reminders: by method.
+        reminders: by name.
     """
 
     state: State | None = None
@@ -66,6 +80,8 @@ class Letter(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
         sent_ms: its sender's date.
         reason: why its latest run has failed.
         reminder: if set, delivering the letter sets this reminder again and runs nothing.
+        name: of that reminder, unless it has its method's.
+        due_ms: of a delayed message, the date for the name of its znode.
     """
 
     id: str
@@ -73,6 +89,15 @@ class Letter(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
     sent_ms: int
     reason: str = ""
     reminder: Reminder | None = None
+    name: str = ""
+    due_ms: int = 0
+
+
+class Receipt(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """What an idempotency key was used for (``client/core/actors/receipts.py``), and the answer."""
+
+    fingerprint: bytes
+    answer: bytes = b""
 
 
 class Trial(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -83,12 +108,14 @@ class Trial(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True)
         mail: that job's name in the inbox, if it is a message.
         is_alone: no other job of the worker runs under such a trial.
         strikes: what counts against the job if this znode is found.
+        fingerprint: for the job's ``Receipt``, if it is a call with an idempotency key.
     """
 
     letter: Letter | None = None
     mail: str = ""
     is_alone: bool = False
     strikes: int = 0
+    fingerprint: bytes = b""
 
 
 def decode(data: bytes, kind: type[T]) -> T | None:

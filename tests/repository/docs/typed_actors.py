@@ -7,7 +7,7 @@ Both checkers report an ``ignore`` that suppresses nothing, so each one marks a 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import assert_type
 from zoneinfo import ZoneInfo
 
@@ -49,6 +49,7 @@ class Account:
     async def messages(self) -> None:
         quorate.send(self.deposit, 1, reason="gift")
         quorate.send(quorate.actor("audit", Audit).note, "text")
+        quorate.send(quorate.actor("bob", Account, delay_ms=timedelta(days=1)).deposit, 1)
         quorate.send(self.deposit, "1")  # type: ignore[arg-type]
         quorate.send(self.deposit)  # type: ignore[call-arg]
         quorate.send(self.deposit, 1, raeson="gift")  # type: ignore[call-arg]
@@ -60,12 +61,17 @@ class Account:
         quorate.remind(self.report, at=datetime.now(UTC), every_ms=1.5, missed="all")
         quorate.remind(self.report, cron="@daily", zone=ZoneInfo("Europe/Berlin"))
         quorate.forget(self.report)
+        quorate.remind(self.deposit, 1, name="gift", after_ms=timedelta(days=1))
+        quorate.forget("gift")
+        quorate.forget(self.deposit)
         quorate.deactivate()
+        quorate.remind(self.deposit, "1", after_ms=1)  # type: ignore[arg-type]
+        quorate.remind(self.report, 1, after_ms=1)  # type: ignore[arg-type]
         quorate.remind(self.deposit, after_ms=1)  # type: ignore[arg-type]
         quorate.remind("report", after_ms=1)  # type: ignore[arg-type]
         quorate.remind(self.report, after=1)  # type: ignore[call-arg]
         quorate.remind(self.report, every_ms=1, missed="skip")  # type: ignore[arg-type]
-        quorate.forget(self.deposit)  # type: ignore[arg-type]
+        quorate.forget(self.balance)  # type: ignore[arg-type]
 
         call = quorate.this_call()
         assert_type(call, quorate.ThisCall)
@@ -85,6 +91,9 @@ async def awaited(client: quorate.Client) -> None:
     ann.deposit(5)  # type: ignore[unused-coroutine]
     len(await ann.get())  # type: ignore[arg-type]
     client.actor(17, Account)  # type: ignore[arg-type]
+    assert_type(await client.actor("ann", Account, idempotency_key="k").deposit(5), int)
+    await client.send(client.actor("ann", Account, delay_ms=timedelta(hours=1)).deposit, 5)
+    client.actor("ann", Account, idempotency_key=17)  # type: ignore[arg-type]
 
     assert_type(await client.send(ann.deposit, 5, reason="gift"), None)
     await client.send(ann.deposit, "5")  # type: ignore[arg-type]
@@ -104,6 +113,8 @@ def blocking(client: quorate.SyncClient) -> None:
     ann.cal(Account.get)  # type: ignore[attr-defined]
     len(ann.call(Account.get))  # type: ignore[arg-type]
 
+    assert_type(client.actor("ann", Account, idempotency_key="k").call(Account.deposit, 5), int)
+    client.actor("ann", Account, idempotency_key=None, delay_ms=5).send(Account.deposit, 5)
     assert_type(ann.send(Account.deposit, 5), None)
     ann.send(Account.deposit, "5")  # type: ignore[arg-type]
     ann.send(Audit.note, "text")  # type: ignore[arg-type]

@@ -268,7 +268,7 @@ class Activation:
         trial = yield from self.mark.read(BATCH_MAX)
         if record.is_dirty or self.mark.exists:
             batch = self._begin_batch(record)
-            batch.set_aside_if_fatal(trial)
+            yield from batch.set_aside_if_fatal(trial)
             if not (yield from self._save(batch)):
                 yield self._store.sleep(self.backlog.resume_ms - self._host.now_ms())
                 return

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from itertools import islice
 from typing import Final
+from urllib.parse import quote
 
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
@@ -18,7 +19,6 @@ from quorate.protocol.actor_layout import Actor, folder_of
 from quorate.protocol.actor_records import Letter
 
 READ_AHEAD: Final = 64
-NO_ARGUMENTS: Final = b" \x80"
 
 
 class Backlog:
@@ -67,6 +67,8 @@ class Backlog:
             letter = records.decode(znode.data, Letter)
             job = Job(letter.id, letter.sent_ms, letter.asked) if letter else Job(name, 0, b"")
             job.letter, job.mail, job.is_suspect = letter, name, wakeups.is_inherited(name)
+            if letter is not None and letter.reminder is not None:
+                job.name = letter.name or job.method
             self._messages.insert(0, job)
 
     def forget_messages(self) -> None:
@@ -136,8 +138,11 @@ class Backlog:
         if not due:
             return None
         due_ms, name = min(due)
-        job, job_id = self._reminder, f"{actor.kind}/{actor.key}/{name}/{due_ms}"
-        if job is None or job.id != job_id:
-            job = self._reminder = Job(job_id, due_ms, name.encode() + NO_ARGUMENTS)
-        job.reminder, job.is_suspect = record.reminders[name], due_ms <= self._wakeups.began_ms
+        job, reminder = self._reminder, record.reminders[name]
+        # With a slash in a name, the reminders of two actors could have one id.
+        label = quote(name, safe="") if reminder.asked else name
+        job_id, asked = f"{actor.kind}/{actor.key}/{label}/{due_ms}", reminder.call(name)
+        if job is None or (job.id, job.asked) != (job_id, asked):
+            job = self._reminder = Job(job_id, due_ms, asked)
+        job.name, job.reminder, job.is_suspect = name, reminder, due_ms <= self._wakeups.began_ms
         return job

@@ -2,11 +2,13 @@
 
 Commands that never suspend run back to back and share a save. Any other has a save of its own, so
 that its I/O follows only what is saved. The transaction has the record, the alarm, the messages
-sent, the deletion of those consumed, and the changes of the actors that have joined.
+sent, the deletion of those consumed, the receipts of idempotency keys, and the changes of the
+actors that have joined.
 """
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -22,14 +24,17 @@ from quorate.actors.core.peer import Confirm
 from quorate.actors.core.record import ABSENT, CachedRecord, guards_of, parts_of
 from quorate.actors.core.wakeups import MAIL, WakeupSchedule
 from quorate.client.core import requests
+from quorate.client.core.actors import receipts
 from quorate.client.core.actors.caller import LOSSES_MAX
 from quorate.client.core.actors.fibers import Steps
-from quorate.client.core.actors.wire import Change, Ending, Status
+from quorate.client.core.actors.wire import DELETE, Change, Ending, Status
 from quorate.client.core.participant import TRANSIENT
 from quorate.client.errors import BadVersion, Conflict, NodeExists, NoNode
 from quorate.errors import QuorateError
+from quorate.objects.wire import RESULT, failed
 from quorate.protocol import actor_records as records
-from quorate.protocol.actor_records import Letter, Trial
+from quorate.protocol.actor_layout import folder_of
+from quorate.protocol.actor_records import Letter, Receipt, Trial
 
 BATCH_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 128 << 10
@@ -68,6 +73,8 @@ class Batch:
         self._hold, self._host, self._store, self._counts = hold, hold.host, hold.store, hold.counts
         self._wakeups, self._backlog, self._mark = wakeups, backlog, mark
         self._parts: list[requests.Request[Any]] = []  # writes to ``inbox`` and ``failed``
+        self._receipts: dict[str, Receipt | None] = {}  # by name, as read or about to be saved
+        self._new_receipts: list[requests.Request[Any]] = []
         self._changes: list[Change] = []
         self._consumed: list[str] = []
         self._warnings: list[str] = []  # one for each job that is set aside; logged after the save
@@ -83,7 +90,11 @@ class Batch:
                 break
             backlog.take(job)
             self.jobs.append(job)
+            if job.receipt and not (yield from self._read_receipt(job, is_alone=is_alone)):
+                break
             if self._answer_if_repeat(job):  # before the mark, which could blame a finished call
+                if job.receipt and self.refusals:  # its answer does not depend on a later save
+                    break
                 continue
             if job.needs_mark and not self._has_run:
                 is_marked = True
@@ -96,12 +107,40 @@ class Batch:
     def _is_full(self) -> bool:
         return len(self.jobs) >= BATCH_MAX or self._size_bytes >= BATCH_BYTES_MAX
 
-    def set_aside_if_fatal(self, trial: Trial | None) -> None:
+    def set_aside_if_fatal(self, trial: Trial | None) -> Steps[None]:
         """If a crash mark shows that its job crashes workers, move that job to ``failed``."""
         if trial is not None and (letter := trial.letter) is not None and is_fatal(trial):
             mail = self._wakeups.mail.get(self._actor.key, ())
+            if trial.fingerprint:
+                found = yield from receipts.look_up(self._store, self._actor, [letter.id])
+                if found != {letter.id: None}:  # a message has taken the key since
+                    return
             if not trial.mail or trial.mail in mail:
-                self._set_aside(replace(letter, reason=_ENDS_WORKERS), trial.mail)
+                letter = replace(letter, reason=_ENDS_WORKERS)
+                self._set_aside(letter, trial.mail, trial.fingerprint)
+
+    # ---- idempotency keys ----------------------------------------------------------------------
+
+    def _read_receipt(self, job: Job, *, is_alone: bool) -> Steps[bool]:
+        """Look a call's key up, with those that may share its save; fail it if none can be kept."""
+        parameters = self._code.parameters(job.asked)
+        job.fingerprint = receipts.fingerprint_of(job.asked, parameters, is_message=False)
+        if job.receipt in self._receipts:
+            return True
+        jobs = [job, *islice(self._backlog.calls, 0 if is_alone else BATCH_MAX - len(self.jobs))]
+        names = [it.receipt for it in jobs if it.receipt and it.receipt not in self._receipts]
+        found = yield from receipts.look_up(self._store, self._actor, names)
+        if isinstance(found, QuorateError):
+            self.jobs.remove(job)
+            job.fail(f"its idempotency key cannot be saved: {found}")
+            return False
+        self._receipts |= found
+        return True
+
+    def _keep_receipt(self, name: str, receipt: Receipt) -> None:
+        self._receipts[name] = receipt
+        self._new_receipts.append(receipts.creation(self._store, self._actor, name, receipt))
+        self._size_bytes += 200
 
     # ---- one job -------------------------------------------------------------------------------
 
@@ -109,14 +148,17 @@ class Batch:
         """Run one job; return whether another job may follow it in this batch."""
         record, sent = self._record, len(self._record.outbox)
         if len(job.lost) >= LOSSES_MAX:
-            self._set_aside(job.as_letter(_ENDS_WORKERS), job.mail)
+            self._set_aside(job.as_letter(_ENDS_WORKERS), job.mail, job.fingerprint)
             self._answer_if_repeat(job)
             return False
         if job.letter is not None and job.letter.reminder is not None and not record.defect:
-            if job.method not in record.reminders:
-                record.set_reminder(job.method, job.letter.reminder)
+            if job.name not in record.reminders:
+                record.set_reminder(job.name, job.letter.reminder)
             self._consume(job.mail)
             return True
+        if job.asked == DELETE and job.ask is not None:
+            yield from self._delete(job, executor)
+            return False
         if job.reminder is not None and job.reminder.cron:
             try:  # before its I/O, which would otherwise repeat without a save
                 self._code.next_occurrence(job.reminder, job.reminder.due_ms)
@@ -138,19 +180,36 @@ class Batch:
         for _, letter in record.outbox[sent:]:
             self._size_bytes += len(letter) + 100
         if job.ask is None:
-            self._complete(job, is_replaced=job.method in run.reminders)
+            self._complete(job, is_replaced=job.name in run.reminders)
+        elif job.receipt:
+            self._keep_receipt(job.receipt, Receipt(job.fingerprint, job.answer))
         elif has_effect and not job.is_query:
             record.keep_answer(job.id, job.date_ms, job.answer)
         return True
+
+    def _delete(self, job: Job, executor: Executor) -> Steps[None]:
+        record, job.status = self._record, Status.DONE
+        if record.is_foreign:
+            job.answer = failed(f"{record.defect}; nothing changed")
+            return
+        has_effect = yield from executor.delete(record)
+        job.answer = RESULT + records.encode(has_effect)
+        if has_effect:
+            record.keep_answer(job.id, job.date_ms, job.answer)
 
     def _answer_if_repeat(self, job: Job) -> bool:
         """If the job is a call that has or may have run before, set its answer and return True."""
         if job.ask is None or job.is_query:
             return False
-        if (kept := self._record.content.answers.get(job.id)) is not None:
-            self._counts["repeats"] += 1
-            is_aside = kept[1][:1] == ASIDE
-            job.status, job.answer = Status.UNKNOWN if is_aside else Status.DONE, kept[1][is_aside:]
+        if job.receipt:
+            if (receipt := self._receipts[job.receipt]) is None:
+                return False
+            if receipt.fingerprint == job.fingerprint:
+                self._repeat_answer(job, receipt.answer)
+            else:
+                job.status, job.answer = Status.REUSED, b""
+        elif (kept := self._record.content.answers.get(job.id)) is not None:
+            self._repeat_answer(job, kept[1])
         elif job.ask.is_repeat and (
             self._record.may_have_forgotten(job.date_ms) or job.date_ms <= self._hold.forgot_ms
         ):
@@ -160,6 +219,12 @@ class Batch:
         else:
             return False
         return True
+
+    def _repeat_answer(self, job: Job, answer: bytes) -> None:
+        self._counts["repeats"] += 1
+        is_aside = answer[:1] == ASIDE
+        job.status, job.answer = Status.UNKNOWN if is_aside else Status.DONE, answer[is_aside:]
+        self._size_bytes += len(answer)
 
     def _complete(self, job: Job, *, is_replaced: bool) -> None:
         """Delete a finished message with the save, or move a reminder to its next occurrence."""
@@ -172,11 +237,11 @@ class Batch:
             date_ms = reminder.due_ms if reminder.catches_up else self._host.date_ms()
             due_ms = self._code.next_occurrence(reminder, max(date_ms, reminder.due_ms))
             following = None if due_ms is None else replace(reminder, due_ms=due_ms)
-            self._record.set_reminder(job.method, following)
-        elif (new := self._record.reminders.get(job.method)) and new.due_ms <= reminder.due_ms:
+            self._record.set_reminder(job.name, following)
+        elif (new := self._record.reminders.get(job.name)) and new.due_ms <= reminder.due_ms:
             # The same occurrence again would save nothing, and so run without a pause.
             due_ms = max(self._host.date_ms(), reminder.due_ms + 1)
-            self._record.set_reminder(job.method, replace(new, due_ms=due_ms))
+            self._record.set_reminder(job.name, replace(new, due_ms=due_ms))
 
     def _on_failure(self, job: Job, run: MethodRun, outcome: Outcome) -> None:
         if run.is_conflict:
@@ -187,12 +252,15 @@ class Batch:
             job.conflicts += not run.has_yielded
         elif job.ask is not None:
             self._counts["failed_calls"] += 1
+            if job.receipt and outcome.is_refusal:  # a decision; any other error may pass
+                self._size_bytes += len(job.answer)
+                self._keep_receipt(job.receipt, Receipt(job.fingerprint, job.answer))
         elif not outcome.is_refusal:
             self._postpone(job, outcome.reason)
         elif job.reminder is not None and (job.reminder.every_ms or job.reminder.cron):
             self._host.report(
-                f"{self._actor}.{job.method}: the reminder runs again at its next occurrence: "
-                f"{outcome.reason}"
+                f"{self._actor}.{job.method}: the {_title_of(job)} runs again at its next "
+                f"occurrence: {outcome.reason}"
             )
             self._complete(job, is_replaced=False)
         else:
@@ -202,8 +270,8 @@ class Batch:
         """Retry a failed message or reminder after a pause. A message's znode gets the reason."""
         self.jobs.remove(job)
         self._counts["retries"] += 1
-        pause_ms = self._wakeups.pause(self._actor.key, MAIL if job.mail else job.method)
-        what = f"message {job.mail}" if job.mail else "reminder"
+        pause_ms = self._wakeups.pause(self._actor.key, MAIL if job.mail else job.name)
+        what = _title_of(job)
         self._host.report(
             f"{self._actor}.{job.method}: the {what} runs again in {pause_ms / 1000:g} s: {reason}"
         )
@@ -218,7 +286,7 @@ class Batch:
         self._parts.append(self._store.deletion(self._backlog.path_of(mail)))
         self._consumed.append(mail)
 
-    def _set_aside(self, letter: Letter, mail: str) -> None:
+    def _set_aside(self, letter: Letter, mail: str, fingerprint: bytes = b"") -> None:
         record, method = self._record, records.method_of(letter.asked)
         data = records.encode(replace(letter, reason=letter.reason[:REASON_MAX]))
         path = self._actor.path("failed") + "-"
@@ -229,7 +297,9 @@ class Batch:
         if mail:
             self._consume(mail)
         elif letter.reminder is not None:
-            record.set_reminder(method, None)
+            record.set_reminder(letter.name or method, None)
+        elif fingerprint:  # or each repeat would end more workers, and be set aside again
+            self._keep_receipt(letter.id, Receipt(fingerprint, ASIDE + text.encode()))
         else:
             record.keep_answer(letter.id, letter.sent_ms, ASIDE + text.encode())
 
@@ -280,7 +350,7 @@ class Batch:
         parts = guards_of(self._store, self._changes) if has_others else []
         for each in self._changes:
             parts += parts_of(self._store, each)
-        return parts + self._parts + self._mark.deletion()
+        return parts + self._parts + self._new_receipts + self._mark.deletion()
 
     def _compare_version(self) -> Steps[QuorateError | None]:
         at = self._store.at(self._actor.path("state"))
@@ -303,7 +373,7 @@ class Batch:
             self._host.report(text)
         for job in self.jobs:
             if job.ask is None:
-                self._wakeups.reset_pause(key, MAIL if job.mail else job.method)
+                self._wakeups.reset_pause(key, MAIL if job.mail else job.name)
             elif is_current:
                 job.reply(job.status, job.answer, confirm)
             else:
@@ -331,6 +401,13 @@ class Batch:
         while jobs:
             self._backlog.put_back(jobs.pop())
         for receiver, _ in [post for each in self._changes for post in each.posts]:
-            if isinstance(error, NoNode) and error.path == receiver.path("inbox") + "-":
+            inbox = folder_of(receiver.kind, receiver.partition, "inbox") + "/"
+            if isinstance(error, NoNode) and error.path.startswith(inbox):
                 yield from self._store.repair(receiver.kind, receiver.partition)
                 break
+
+
+def _title_of(job: Job) -> str:
+    if job.mail:
+        return f"message {job.mail}"
+    return "reminder" if job.name == job.method else f"reminder {job.name!r}"

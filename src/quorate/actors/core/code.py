@@ -55,6 +55,10 @@ class Code(Protocol):
         """Whether the method that the encoded call ``asked`` names can suspend."""
         ...
 
+    def parameters(self, asked: bytes) -> list[str]:
+        """The names of the parameters of that method; none if the class lacks it."""
+        ...
+
     def fit(self, stored: State | None) -> State | str:
         """Convert a stored state (None: a new actor) for this class; a string says why not."""
         ...

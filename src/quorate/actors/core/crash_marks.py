@@ -130,13 +130,16 @@ class CrashMark:
             return False
         self._names_left = max(self._names_left - 1, 0)
         found, suspects = self._found, self._suspects
-        strikes = found.strikes if found and found.letter and found.letter.id == job.id else 0
+        is_same = found is not None and found.letter and found.letter.id == job.public_id
+        strikes = found.strikes if found and is_same else 0
         lead_ms = ALONE_MS if max(strikes, len(job.lost)) >= 2 else LEAD_MS
         yield partial(suspects.enter, self)
         for _ in range(lead_ms // LEAD_MS - 1):
             if suspects.running:
                 yield self._store.sleep(LEAD_MS)
-        trial = self._named = Trial(job.as_letter(), job.mail, not suspects.running, strikes + 2)
+        trial = self._named = Trial(
+            job.as_letter(), job.mail, not suspects.running, strikes + 2, job.fingerprint
+        )
         suspects.start(self)
         yield from self._write(trial)
         self._hold.fibers.advance(self._admit_next(trial, lead_ms))

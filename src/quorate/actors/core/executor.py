@@ -24,10 +24,14 @@ from quorate.client.core.actors.fibers import Steps, Wait
 from quorate.client.core.actors.host import Stop
 from quorate.errors import QuorateError
 from quorate.protocol.actor_layout import Actor, partition_of
-from quorate.protocol.actor_records import Letter, encode
+from quorate.protocol.actor_records import REMINDERS_BYTES_MAX, REMINDERS_MAX
 
 THREADS_MS: Final = 10_000
 """How long work waits for what an earlier command has left; then the actor gets a higher fence."""
+_TOO_MANY_REMINDERS: Final = (
+    f"an actor has at most {REMINDERS_MAX:,} reminders, whose names and arguments have at most "
+    f"{REMINDERS_BYTES_MAX >> 10} KiB together; send delayed messages instead. Nothing changed"
+)
 
 
 class Executor:
@@ -142,6 +146,8 @@ class Executor:
             self._hold.fibers.advance(self._wait_for_leftovers(job.method, run.leftovers))
         if outcome.state is None:
             return run, outcome, False
+        if run.reminders and not record.has_room_for(run.reminders):
+            return run, failure(_TOO_MANY_REMINDERS), False
         try:
             messages = (yield from self._encode_messages(run)) if run.sends else []
         except QuorateError as error:
@@ -153,6 +159,13 @@ class Executor:
             record.is_unseen = False
             return run, outcome, False
         return run, outcome, record.apply(run, outcome.state, messages)
+
+    def delete(self, record: CachedRecord) -> Steps[bool]:
+        """Do what ``quorate.delete`` does, without a method; return whether it had an effect."""
+        while record.is_writing:  # a query stores the defaults
+            yield self._hold.store.sleep(1)
+        self.is_outdated = True
+        return record.delete(self._hold.host.date_ms())
 
     def _wait_for_leftovers(self, method: str, leftovers: tuple[Wait, ...]) -> Steps[None]:
         self.left_by = method
@@ -196,8 +209,8 @@ class Executor:
     def _encode_messages(self, run: MethodRun) -> Steps[list[tuple[Actor, bytes]]]:
         hold, messages = self._hold, []
         for each in run.sends:
-            cls, key, asked = each.cls, each.key, each.asked
+            cls, key = each.cls, each.key
             partitions = yield from hold.store.prepare(cls.name, hold.settings.partitions, cls)
-            letter = Letter(hold.host.unique(12).hex(), asked, hold.host.date_ms())
-            messages.append((Actor(cls.name, partition_of(key, partitions), key), encode(letter)))
+            receiver = Actor(cls.name, partition_of(key, partitions), key)
+            messages.append((receiver, each.letter(hold.host)))
         return messages

@@ -17,6 +17,9 @@ class Job:
 
     Attributes:
         id: stays the same if the job runs again, on any worker; so does ``date_ms``.
+        receipt: names the receipt of a call with an idempotency key. Its repeats have other ids.
+        fingerprint: for that receipt; set by ``Batch``.
+        name: of a reminder, or of the one that a letter sets again.
         asked: the method's name and its encoded arguments.
         is_suspect: an earlier worker may have crashed while it ran this job; set by its creator.
         is_joined: it is a call that holds its actor for the transaction ``joint``.
@@ -24,6 +27,9 @@ class Job:
         lost: the connections that broke during its joined calls; a ``MethodRun`` adds at most one.
         answer: the result of its latest run. ``Batch`` sets this, ``status`` and ``conflicts``.
     """
+
+    receipt = name = ""
+    fingerprint = b""
 
     def __init__(self, name: str, date_ms: int, asked: bytes) -> None:
         self.id, self.date_ms, self.asked = name, date_ms, asked
@@ -45,6 +51,8 @@ class Job:
         job.ask, job.joint, job.is_query = ask, ask.joint, ask.is_query
         if ask.joint is not None:
             job.is_joined = bool(ask.joint.lock) or not ask.is_query
+        elif ask.receipt and not ask.is_query:
+            job.receipt = ask.receipt.hex()
         job._peer, job._on_reply = peer, on_reply
         job.is_suspect, job.due_ms = ask.is_repeat and not ask.is_query, now_ms + ask.left_ms
         return job
@@ -53,6 +61,11 @@ class Job:
     def method(self) -> str:
         """The name of the method that the job runs."""
         return method_of(self.asked)
+
+    @property
+    def public_id(self) -> str:
+        """``this_call().id``, which all calls with one idempotency key share."""
+        return self.receipt or self.id
 
     @property
     def needs_mark(self) -> bool:
@@ -71,8 +84,10 @@ class Job:
 
     def as_letter(self, reason: str = "") -> Letter:
         """The job as it is stored in a crash mark or in ``failed``, with why it has failed."""
-        letter = self.letter or Letter(self.id, self.asked, self.date_ms, reminder=self.reminder)
-        return replace(letter, reason=reason)
+        if self.letter is not None:
+            return replace(self.letter, reason=reason, due_ms=0)
+        name = "" if self.name == self.method else self.name
+        return Letter(self.public_id, self.asked, self.date_ms, reason, self.reminder, name)
 
     def reply(self, status: Status, answer: bytes = b"", confirm: Confirm | None = None) -> None:
         """Answer the caller. ``confirm`` gets the job's id when the caller confirms receipt."""

@@ -22,6 +22,7 @@ from quorate.client.core.actors.caller import Call, Then
 from quorate.client.core.actors.fibers import Wait
 from quorate.client.core.actors.host import Host, Stop
 from quorate.client.core.actors.identity import Description
+from quorate.client.core.actors.message import Message
 from quorate.client.core.actors.wire import Age, Change, Ending, Joint, Lock, Reply, Status
 from quorate.errors import CallFailed, UsageError
 from quorate.objects.wire import FAILED, failed
@@ -33,6 +34,10 @@ _UNSERVED_MS: Final = 50
 _CANCEL_AGAIN_MS: Final = 5_000
 _HELD_MAX: Final = 16  # a search finds the cycles through any others
 _PROBES_MAX: Final = 1_000
+_HAS_KEY: Final = (
+    "the calls and messages of a command are saved with it, once, so they take no "
+    "idempotency_key; give the key to the call of this command"
+)
 
 
 class Outcome(Struct, frozen=True):
@@ -59,6 +64,7 @@ class Callee(Struct, frozen=True):
     asked: bytes
     is_query: bool = False
     timeout_ms: int = 0
+    receipt: bytes = b""
 
 
 Done: TypeAlias = Callable[[Outcome], None]
@@ -160,7 +166,7 @@ class MethodRun:
         self._unserved_ms: int | None = None  # since when a callee's partition has had no worker
         self._stop: Stop | None = None
         self._then: Done | None = None
-        self.sends: list[Callee] = []
+        self.sends: list[Message] = []
         self.reminders: dict[str, Reminder | None] = {}
         self.changes: dict[Actor, Change] = {}
         self.waiting: dict[Call, OnReply] = {}
@@ -293,9 +299,17 @@ class MethodRun:
             where = "a task that has outlived its command" if self.is_command else self.job.method
             raise UsageError(f"{what} is saved with a command, so {where} cannot use it")
 
-    def send(self, message: Callee) -> None:
+    def send(self, message: Message) -> None:
         """Queue a message; the command's save sends it."""
         self.require_open("quorate.send")
+        if message.receipt:
+            raise UsageError(_HAS_KEY)
+        if message.delay_ms and self.joint is not None and self.joint.lock is Lock.LEGACY:
+            # That worker would save the message under a name without its date.
+            raise CallFailed(
+                "a worker of an earlier release of quorate awaits this command, so it cannot send "
+                "a delayed message; upgrade that worker"
+            )
         self._sent_bytes += len(message.asked) + len(message.key) + 100
         if self._sent_bytes > SENT_BYTES_MAX:
             raise CallFailed(
@@ -311,7 +325,7 @@ class MethodRun:
             self.reminders[name] = reminder
 
     def forget(self, name: str) -> None:
-        """Remove the reminder for the method ``name`` when the command is saved."""
+        """Remove the reminder called ``name`` when the command is saved."""
         self.reminders[name] = None
 
     def delete(self) -> None:
@@ -330,6 +344,8 @@ class MethodRun:
         """
         cls, key, is_query = callee.cls, callee.key, callee.is_query
         assert not self.is_over, "only a running method has callees"
+        if callee.receipt:
+            raise UsageError(_HAS_KEY)
         if (joint := self.joint) is None:
             age, path = (self.job.date_ms, self.job.id), self._hold.lock.path
             # Two readers that go on to write deadlock, and would do so again.
@@ -374,6 +390,7 @@ class MethodRun:
             timeout_ms=callee.timeout_ms,
             joint=self.joint if self.is_open else None,  # of release 0.2; the query only sees it
             described=callee.cls,
+            receipt=callee.receipt,
         )
         if len(self._unjoined).bit_count() == 1:  # seldom, or a wide gather would be quadratic
             self._unjoined = [each for each in self._unjoined if not each.is_over]
@@ -383,7 +400,7 @@ class MethodRun:
     def _next_call_id(self, *callee: str) -> str:
         """An id for a joined call that is equal in every run of the job: an idempotency key."""
         count = self._call_counts[callee] = self._call_counts.get(callee, 0) + 1
-        return blake2b(encode([self.job.id, callee, count]), digest_size=16).hexdigest()
+        return blake2b(encode([self.job.public_id, callee, count]), digest_size=16).hexdigest()
 
     def _abandon_call(self, call: Call, why: str) -> None:
         if self.waiting.pop(call, None) is not None:

@@ -89,7 +89,7 @@ class Peer(wire.Channel):
             self._callers_nonce = frame.nonce
             proven = (self._address, frame.nonce, nonce)
             self.caller, self._expected = (frame.caller, wire.digest(secret, b"c", *proven))
-            self.put(wire.Proof(nonce, wire.digest(secret, b"w", *proven)))
+            self.put(wire.Proof(nonce, wire.digest(secret, b"w", *proven), wire.LEVEL))
         elif (
             isinstance(frame, wire.Proof)
             and self._expected

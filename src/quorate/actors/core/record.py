@@ -67,7 +67,7 @@ class CachedRecord:
 
     @property
     def reminders(self) -> dict[str, Reminder]:
-        """The actor's reminders by the name of their method, unsaved changes included."""
+        """The actor's reminders by name, unsaved changes included."""
         return self.content.reminders
 
     def apply(self, run: MethodRun, state: State, messages: list[tuple[Actor, bytes]]) -> bool:
@@ -85,6 +85,23 @@ class CachedRecord:
             has_effect = True
         self.is_dirty |= has_effect
         self.is_unseen &= run.job.is_joined  # that may yet be aborted
+        return has_effect
+
+    def has_room_for(self, changes: dict[str, Reminder | None]) -> bool:
+        """Whether the reminders stay within their limits, or at least none is set."""
+        if not any(changes.values()):
+            return True
+        after = {**self.content.reminders, **changes}
+        sizes = [len(name.encode()) + len(it.asked) for name, it in after.items() if it]
+        return len(sizes) <= records.REMINDERS_MAX and sum(sizes) <= records.REMINDERS_BYTES_MAX
+
+    def delete(self, date_ms: int) -> bool:
+        """Drop the reminders and the state, even one with a defect; say whether there were any."""
+        has_effect = self._delete_state(date_ms) or bool(self.content.reminders)
+        self.content.reminders = {}
+        self.is_dirty |= has_effect
+        if self.state is not None:
+            self.defect = ""
         return has_effect
 
     def _delete_state(self, date_ms: int) -> bool:
@@ -122,7 +139,7 @@ class CachedRecord:
             self.is_dirty = len(self.data) > len(records.encode(record)) + STALE_BYTES_MAX
 
     def set_reminder(self, name: str, reminder: Reminder | None) -> bool:
-        """Set the reminder for a method, or remove it with None; return whether it has changed."""
+        """Set the reminder of this name, or remove it with None; return whether it has changed."""
         reminders = dict(self.content.reminders)  # ``roll_back`` needs the old dict
         if reminders.pop(name, None) == reminder:
             return False
@@ -256,5 +273,5 @@ def parts_of(store: Store, change: Change) -> list[Request[Any]]:
     if new_ms and old_ms != new_ms:
         parts.append(store.creation(actor.alarm(new_ms)))
     for receiver, letter in change.posts:
-        parts.append(store.creation(receiver.path("inbox") + "-", letter, sequential=True))
+        parts.append(store.posting(receiver, letter))
     return parts

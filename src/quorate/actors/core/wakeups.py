@@ -4,7 +4,8 @@ Only the names of znodes are read here. So an inactive actor costs no read and l
 an actor that is stuck delays no other.
 
 Invariant: an actor's messages are listed in the order of their sequence numbers, without a gap. A
-watch event is used only if it has the next number; after any other, the inbox is listed again.
+watch event is used only if it has the next number; after any other, the inbox is listed again. A
+delayed message enters that list when it is due, so it holds up no other before.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from quorate.protocol.actor_records import Reminder
 WAKING_MAX: Final = 8
 MAIL: Final = ""
 """Stands for an actor's messages where a pause otherwise has the name of a reminder."""
-_OTHERS: Final = " "  # likewise stands for the earliest reminder that is not paused
+_OTHERS: Final = "\ud800"  # likewise the earliest reminder that is not paused; no name is like it
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 60_000
 _NEAR_MS: Final = 1_100  # later dates need no timer: the worker checks the clock every second
@@ -37,7 +38,7 @@ class WakeupSchedule:
     """Calls ``wake_actor`` with the key of each actor that has a message or a due reminder.
 
     Attributes:
-        mail: for each key, the names of its messages in the inbox, oldest first.
+        mail: for each key, the names of its messages in the inbox that are due, oldest first.
         alarms: for each key, the date of its alarm: the znode for its earliest reminder.
         marked: the keys for which an earlier hold has left a crash mark.
         began_ms: the date at which this hold listed the partition's folders.
@@ -65,6 +66,8 @@ class WakeupSchedule:
         self._listed: dict[str, None] = {}  # the last listing; the next events may repeat it
         self._pauses: dict[str, dict[str, tuple[int, int]]] = {}  # length and end, by key and job
         self._dates: list[tuple[int, str]] = []  # a heap of dates with keys; some are obsolete
+        self._delayed: dict[str, tuple[int, int, str, str]] = {}  # date, number, key and name
+        self._delays: list[tuple[int, int, str, str]] = []  # a heap of those; some were deleted
         self._due: OrderedDict[str, None] = OrderedDict()
         self._stored: OrderedDict[str, None] = OrderedDict()  # woken only while no work is due
         self._stop_timer: Stop | None = None
@@ -82,6 +85,7 @@ class WakeupSchedule:
         letters, alarms, trials = yield from store.read(requests.children, *folders)
         self._merge_listing(letters or [])
         self._last_inherited, self.began_ms = self._last, self._host.date_ms()
+        self._deliver_delayed(self.began_ms)
         found = filter(None, map(layout.parse_alarm, alarms or ()))
         self.alarms = {key: due_ms for due_ms, key in sorted(found, reverse=True)}
         self._rebuild_heap()
@@ -131,6 +135,8 @@ class WakeupSchedule:
             self._add_message(*found, name)
         elif event.kind is EventKind.DELETED and (found := layout.parse_letter(name)):
             self._on_message_deleted(found[1], name)  # an operator may have dropped it
+            if self._delayed.pop(name, None) and len(self._delays) > 64 + 2 * len(self._delayed):
+                self._delays = sorted(self._delayed.values())
             if found[1] in self._pauses and name in self.mail.get(found[1], ()):
                 self.remove_message(found[1], name)
                 self.reset_pause(found[1], MAIL)
@@ -142,12 +148,25 @@ class WakeupSchedule:
         self._listed = dict.fromkeys(names)
         found = sorted((*parsed, name) for name in names if (parsed := layout.parse_letter(name)))
         for number, key, name in found:
-            if name not in known:
+            if name not in known and name not in self._delayed:
                 self._add_message(number, key, name)
             self._last = number
 
     def _add_message(self, number: int, key: str, name: str) -> None:
         self._last = number
+        if due_ms := layout.delayed_until(name):
+            self._delayed[name] = due_ms, number, key, name
+            heappush(self._delays, self._delayed[name])
+        else:
+            self._deliver(key, name)
+
+    def _deliver_delayed(self, date_ms: int) -> None:
+        while self._delays and self._delays[0][0] <= date_ms:
+            *_, key, name = heappop(self._delays)
+            if self._delayed.pop(name, None):
+                self._deliver(key, name)
+
+    def _deliver(self, key: str, name: str) -> None:
         self.mail.setdefault(key, deque()).append(name)
         if not self.is_paused(key, MAIL):
             self._wake(key)
@@ -161,7 +180,8 @@ class WakeupSchedule:
 
     def is_inherited(self, name: str) -> bool:
         """Whether a message is older than this hold, so that an earlier worker may have run it."""
-        return int(name.rpartition("-")[2]) <= self._last_inherited
+        is_older = int(name.rpartition("-")[2]) <= self._last_inherited
+        return is_older and layout.delayed_until(name) <= self.began_ms
 
     # ---- dates ---------------------------------------------------------------------------------
 
@@ -232,7 +252,9 @@ class WakeupSchedule:
 
     @property
     def next_ms(self) -> int | None:
-        """The earliest date at which a reminder or a retry may be due; None if there is none."""
+        """When the next reminder, delayed message or retry may be due; None if there is none."""
+        if self._delays and not (self._dates and self._dates[0][0] < self._delays[0][0]):
+            return self._delays[0][0]
         return self._dates[0][0] if self._dates else None
 
     @property
@@ -248,6 +270,8 @@ class WakeupSchedule:
         for key in list(self._pauses) if date_ms < self._checked_ms else ():  # clock set back
             self._wake(key)
         self._checked_ms = date_ms
+        if self._delays:
+            self._deliver_delayed(date_ms)
         while self._dates and self._dates[0][0] <= date_ms:
             due_ms, key = heappop(self._dates)
             if self.alarms.get(key) == due_ms or key in self._pauses:
@@ -281,7 +305,7 @@ class WakeupSchedule:
         if self._stop_timer is not None:
             self._stop_timer()
             self._stop_timer = None
-        if delay_ms is None and self._dates:
-            delay_ms = max(self._dates[0][0] - self._host.date_ms(), 0)
+        if delay_ms is None and (next_ms := self.next_ms) is not None:
+            delay_ms = max(next_ms - self._host.date_ms(), 0)
         if delay_ms is not None and delay_ms < _NEAR_MS:
             self._stop_timer = self._host.later(delay_ms, self.wake_due)

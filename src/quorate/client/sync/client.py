@@ -939,19 +939,30 @@ class Client:
 
     # ---- actors (docs/actors.md) ---------------------------------------------------------------
 
-    def actor(self, key: str, cls: type[A], *, timeout_ms: Duration = 30_000) -> ActorHandle[A]:
+    def actor(
+        self,
+        key: str,
+        cls: type[A],
+        *,
+        timeout_ms: Duration = 30_000,
+        idempotency_key: str | None = None,
+        delay_ms: Duration = 0,
+    ) -> ActorHandle[A]:
         """A handle for calling the actor with this class and key, which runs in one worker.
 
         Args:
             key: any text of up to 256 bytes.
             cls: a dataclass whose commands and queries are coroutine functions.
             timeout_ms: for each call, including the wait for a worker.
+            idempotency_key: any text that names one request to this actor. For 24 hours, a repeat
+                from any process gets the first call's result, or sends no second message.
+            delay_ms: the messages that are sent through this handle run no sooner than after this.
         """
         with late_import():  # loads msgspec
             from quorate.client import actor_handles as handles  # noqa: PLC0415
 
         handle: ActorHandle[A] = handles.handle_of(
-            handles.Scope(self._engine, self._root), key, cls, timeout_ms
+            handles.Scope(self._engine, self._root), key, cls, timeout_ms, delay_ms, idempotency_key
         )
         return handle
 
@@ -959,7 +970,8 @@ class Client:
         """Send an actor a durable message: ``client.send(handle.deposit, 5)``.
 
         It returns once the message is saved; no worker need run. The command runs later, after
-        the messages that were saved before it, and completes exactly once.
+        the messages that were saved before it, and completes exactly once. The handle may have
+        an ``idempotency_key`` and a ``delay_ms``.
         """
         with late_import():  # loads msgspec
             from quorate.client import actor_handles as handles  # noqa: PLC0415

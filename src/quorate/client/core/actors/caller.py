@@ -18,10 +18,11 @@ from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Host, Stop
 from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.link import Link
+from quorate.client.core.actors.receipts import REUSED
 from quorate.client.core.actors.store import Store, Watch
 from quorate.client.core.actors.wire import Ask, Channel, Joint, Reply, Status
 from quorate.client.errors import ClientClosed, TimedOutBefore, TimedOutMeanwhile
-from quorate.errors import CallFailed, OutcomeUnknown, Overloaded
+from quorate.errors import CallFailed, OutcomeUnknown, Overloaded, UsageError
 from quorate.protocol.actor_layout import Actor, folder_of, partition_of
 from quorate.protocol.actor_records import method_of
 from quorate.protocol.recipe_layout import EXCLUSIVE
@@ -115,6 +116,7 @@ class Caller:
         joint: Joint | None = None,
         name: str = "",
         described: Description | None = None,
+        receipt: bytes = b"",
     ) -> Call:
         """Start an actor call; ``then`` gets an error, or a reply (DONE; CONFLICT only if joined).
 
@@ -134,7 +136,7 @@ class Caller:
             actor = Actor(kind, partition_of(key, partitions or 1), key)
             self._actors[kind, key, partitions] = actor
         name = name or f"{self.id}-{self._serial}"
-        ask = Ask(name, host.date_ms(), actor, asked, is_query, joint)
+        ask = Ask(name, host.date_ms(), actor, asked, is_query, joint, receipt=receipt)
         call = Call(ask, host.now_ms() + timeout_ms, then)
         if timeout_ms <= 2 * SLOW_MS:
             call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))
@@ -283,12 +285,21 @@ class Caller:
             self._finish(call, reply)
         elif status is Status.UNKNOWN:
             self._finish(call, OutcomeUnknown(f"{call}: {reply.answer.decode(errors='replace')}"))
+        elif status is Status.REUSED:
+            self._finish(call, UsageError(f"{call}: {REUSED}"))
         else:
             call.ask.is_repeat |= status is Status.AGAIN
             is_busy = status is Status.BUSY
             self._pause(
                 call, "its worker's queue is full" if is_busy else "its partition is moving"
             )
+
+    def on_too_old(self, call: Call, link: Link[Call]) -> None:
+        """Let a call that its worker would not understand wait for the partition's next one."""
+        self._detach(call)
+        self._pause(
+            call, f"its worker {link.address} has an earlier release of quorate; upgrade it"
+        )
 
     def on_closed(self, link: Link[Call], reason: str) -> None:
         """Send the calls of a closed connection again."""

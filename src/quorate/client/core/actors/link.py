@@ -38,6 +38,7 @@ class Sender(Protocol[C]):
 
     def fail(self, call: C, error: Exception) -> None: ...
     def on_reply(self, call: C, reply: wire.Reply) -> None: ...
+    def on_too_old(self, call: C, link: Link[C]) -> None: ...
     def on_closed(self, link: Link[C], reason: str) -> None: ...
 
 
@@ -55,7 +56,7 @@ class Link(wire.Channel, Generic[C]):
         self._caller, self._store, self._secret = caller, store, b""
         self._nonce = store.host.unique(wire.NONCE_BYTES)
         self.id = int.from_bytes(self._nonce[:7])
-        self._heard = self._acknowledged = self._silences = 0
+        self._heard = self._acknowledged = self._silences = self._level = 0
         self._is_confirming = self._is_check_due = False
         self._stop_dialling: Stop | None = None
         Fibers(self.refuse).advance(self._dial(store))
@@ -90,6 +91,9 @@ class Link(wire.Channel, Generic[C]):
             self._write(call)
 
     def _write(self, call: C) -> None:
+        if not self._level and (call.ask.receipt or call.ask.asked == wire.DELETE):
+            self._caller.on_too_old(call, self)
+            return
         ask = replace(call.ask)  # the next attempt changes the original
         ask.heard = self._acknowledged = self._heard
         ask.left_ms = call.due_ms - self._host.now_ms()
@@ -119,9 +123,9 @@ class Link(wire.Channel, Generic[C]):
         if not hmac.compare_digest(proof.digest, wire.digest(self._secret, b"w", *proven)):
             self.close(f"it is another worker, or does not know {SECRET}")
             return
-        self.is_trusted = True
+        self.is_trusted, self._level = True, proof.level
         self.put(wire.Proof(b"", wire.digest(self._secret, b"c", *proven)))
-        for call in self.calls.values():
+        for call in list(self.calls.values()):
             self._write(call)
 
     def _prove_again(self, nonce: bytes) -> Steps[None]:

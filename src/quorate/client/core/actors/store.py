@@ -21,7 +21,8 @@ from quorate.client.errors import BadVersion, ClientClosed, Conflict, NoAuth, No
 from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event, Znode
 from quorate.errors import UsageError
 from quorate.protocol import recipe_layout
-from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT
+from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT, Actor
+from quorate.protocol.actor_records import Letter, decode
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create
 
@@ -69,6 +70,11 @@ class Store:
             self._wire_acl = self.acl, requests.encode_acl(self.acl)
         part = create(wire_path, data, _SEQUENTIAL * sequential, self._wire_acl[1], opcode=_CREATE)
         return requests.create(part, wire_path, path)
+
+    def posting(self, receiver: Actor, letter: bytes) -> Request[tuple[str, Any]]:
+        """Build a request that puts an encoded ``Letter`` into an inbox; usable in a multi."""
+        due_ms = found.due_ms if (found := decode(letter, Letter)) else 0
+        return self.creation(receiver.mail(due_ms), letter, sequential=True)
 
     def deletion(self, path: str, version: int | None = None) -> Request[None]:
         """Build a request that deletes a znode; usable in a multi."""

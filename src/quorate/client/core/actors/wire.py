@@ -8,6 +8,9 @@
 When the secret is replaced, the worker sends a nonce in a Reply with the xid 0, and the caller a
 Proof under the new secret. Earlier releases ignore that Reply; they are cut off, and connect again.
 
+Readers ignore the fields at the end of a frame that they do not know. So a worker's Proof has its
+``LEVEL``, and a caller holds back the calls that a worker of a lower one would get wrong.
+
 Until the peer has authenticated, a frame has at most ``HANDSHAKE_BYTES_MAX``.
 """
 
@@ -17,16 +20,21 @@ import hmac
 from abc import ABC, abstractmethod
 from enum import IntEnum
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Annotated, Final, TypeAlias
 
 import msgspec
-from msgspec import Struct, msgpack
+from msgspec import Meta, Struct, msgpack
 
 from quorate.client.core.actors.host import Host, Pipe
 from quorate.protocol.actor_layout import Actor
 
 PROTOCOL: Final = 1
+LEVEL: Final = 1
+"""From 1 on, a worker knows ``Ask.receipt`` and ``DELETE``."""
+DELETE: Final = b".delete "
+"""A command that every actor has, for operators. It returns whether anything was stored."""
 NONCE_BYTES: Final = 16
+RECEIPT_BYTES: Final = 16
 HANDSHAKE_BYTES_MAX: Final = 256
 RESULT_BYTES_MAX: Final = 4 << 20
 """The size limit for a query's result, and for the changes that a joined command returns."""
@@ -49,6 +57,7 @@ class Status(IntEnum):
     AGAIN = 3  # it may have been saved; send it again as a repeat
     CONFLICT = 4  # a joined call: undo the transaction, and run it again
     UNKNOWN = 5  # it must not be sent again; the answer has the reason
+    REUSED = 6  # it has not run; its idempotency key belongs to another request
 
 
 class Ending(IntEnum):
@@ -131,6 +140,7 @@ class Proof(Struct, array_like=True, tag=1):
 
     nonce: bytes
     digest: bytes
+    level: int = 0
 
 
 class Ask(Struct, array_like=True, tag=2, gc=False):
@@ -143,6 +153,7 @@ class Ask(Struct, array_like=True, tag=2, gc=False):
         fence: the fence of the partition lock that the caller expects the worker to hold.
         left_ms: how long the caller still waits.
         is_repeat: an earlier attempt may have been saved.
+        receipt: stands for the call's idempotency key, if it has one (``receipts.py``).
     """
 
     id: str
@@ -156,6 +167,7 @@ class Ask(Struct, array_like=True, tag=2, gc=False):
     fence: int = 0
     left_ms: int = 0
     is_repeat: bool = False
+    receipt: Annotated[bytes, Meta(max_length=RECEIPT_BYTES)] = b""
 
 
 class Over(Struct, array_like=True, tag=3):

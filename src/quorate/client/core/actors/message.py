@@ -1,0 +1,25 @@
+"""A message to an actor, before it is stored."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.client.core.actors.host import Host
+from quorate.client.core.actors.identity import Description
+from quorate.protocol.actor_records import Letter, encode
+
+
+class Message(NamedTuple):
+    """An encoded call for the actor ``key``. ``receipt`` stands for its idempotency key, if any."""
+
+    cls: Description
+    key: str
+    asked: bytes
+    delay_ms: int = 0
+    receipt: bytes = b""
+
+    def letter(self, host: Host) -> bytes:
+        """The data of its znode, if it is sent now."""
+        name, date_ms = (self.receipt or host.unique(12)).hex(), host.date_ms()
+        due_ms = self.delay_ms and date_ms + self.delay_ms
+        return encode(Letter(name, self.asked, date_ms, due_ms=due_ms))
