@@ -9,7 +9,7 @@ from apscheduler.schedulers.blocking import BlockingScheduler
 import quorate
 
 PATH = "/schedules/invoices"
-client = quorate.connect_sync(lazy=True)
+client = quorate.connect_sync()
 log = logging.getLogger("invoices")
 
 

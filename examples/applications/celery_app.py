@@ -4,7 +4,7 @@ from celery import Celery
 import quorate
 
 app = Celery()  # reads CELERY_BROKER_URL and CELERY_RESULT_BACKEND
-client = quorate.connect_sync(lazy=True)
+client = quorate.connect_sync()
 
 
 @app.task

@@ -4,7 +4,7 @@ from flask import Flask
 import quorate
 
 app = Flask(__name__)
-client = quorate.connect_sync(lazy=True)
+client = quorate.connect_sync()
 
 
 @app.post("/exports/<customer>")

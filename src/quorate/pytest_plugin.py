@@ -16,8 +16,8 @@ from __future__ import annotations
 import re
 import shlex
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -79,6 +79,34 @@ def pytest_configure(config: pytest.Config) -> None:
     )
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    """Start a test's node before its other fixtures, which may open the application's client."""
+    names: list[str] = getattr(item, "fixturenames", [])
+    if "quorate_server" not in names:
+        yield
+        return
+    from quorate.testing.following import expected  # noqa: PLC0415 - lazy, see the module head
+
+    if item.get_closest_marker("quorate_server") is None:  # settings may name what fixtures make
+        names.sort(key=lambda name: name != "quorate_server")
+    with expected():
+        yield
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+    """Let clients follow ``quorate_server``, also if the user defines it with a wider scope."""
+    outcome = yield
+    if request.fixturename == "quorate_server" and outcome.excinfo is None:
+        from quorate.testing import QuorateServer, following  # noqa: PLC0415 - see the module head
+
+        if isinstance(server := outcome.get_result(), QuorateServer):
+            stack = ExitStack()
+            request.addfinalizer(stack.close)
+            stack.enter_context(following.followed(server))
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
     """Add the node's log to the report of a failed test."""
@@ -96,7 +124,7 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
 
 @pytest.fixture
 def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
-    """A real, empty node for this test; connect to ``quorate_server.hosts``."""
+    """A real, empty node for this test, at ``.hosts``. Clients without hosts follow it."""
     from quorate.testing import QuorateServer  # noqa: PLC0415 - lazy, see the module head
 
     settings: dict[str, Any] = {}
@@ -117,8 +145,9 @@ def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
 def quorate_actors(quorate_server: QuorateServer) -> QuorateActors:
     """Workers on a real node; call it with the classes, and enter the result with async with."""
     from quorate.testing.actors import QuorateActors  # noqa: PLC0415 - lazy, see the module head
+    from quorate.testing.following import address_of  # noqa: PLC0415
 
-    return QuorateActors(quorate_server.hosts)
+    return QuorateActors(address_of(quorate_server))
 
 
 @pytest.fixture

@@ -127,7 +127,8 @@ class Worker:
                 '@quorate.named("Other") gives a class another name'
             )
         self._changed = asyncio.Event()
-        self._was_opened = self._joins_late = False
+        self._generation: int | None = None  # the engine's, when the worker was last opened
+        self._joins_late = False
         self._tasks: list[asyncio.Task[None]] = []
 
     async def open(self) -> Self:
@@ -139,10 +140,13 @@ class Worker:
         Raises:
             InvalidClass: the cluster has another class under that name, or this under another.
         """
-        if self._was_opened:
-            raise UsageError("this worker was opened before; make another one")
-        self._was_opened = True
         self._engine.future()  # refuses a client that is not open, or is of another loop
+        if self._generation == self._engine.generation:
+            raise UsageError("this worker was opened before; make another one")
+        if self._generation is not None:  # the client was opened again, perhaps on another loop
+            self._kinds = [Kind(kind.cls, self._engine.now_ms) for kind in self._kinds]
+            self._changed, self._joins_late, self._tasks = asyncio.Event(), False, []
+        self._generation = self._engine.generation
         host = host_of(self._engine, self._client._root)  # noqa: SLF001
         for kind in self._kinds:
             kind.open(host.caller)
@@ -233,7 +237,7 @@ class Worker:
         self._port.close()
         for task in self._tasks:
             task.cancel()
-        with suppress(ValueError):
+        with suppress(ValueError, AttributeError):  # the client may have been opened again
             self._engine.actors.on_closed.remove(self.core.fail)
 
     async def _until(self, is_reached: Callable[[], bool]) -> None:

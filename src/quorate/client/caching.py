@@ -28,21 +28,21 @@ class Caching:
         self.core: CacheCore | None = None
         self._path, self._root = path, root
         self._driver: Driver | None = None
-        self._is_closed = self._has_warned = False
+        self.is_closed = self._has_warned = False
 
     def require_open(self) -> None:
         """Raise if the cache is closed."""
-        if self._is_closed:
+        if self.is_closed:
             raise ClientClosed(f"the cache of {shown_path(self._path)} is closed; make another one")
 
     async def read(self, due_ms: int | None, driver: Driver) -> Znode | None:
         """Read the znode when there is no valid copy, starting the cache's core if necessary."""
         core = self.core
-        if core is None or driver is not self._driver:
+        if core is None or driver is not self._driver or not driver.admits(core):
             core = CacheCore(self._path, root=self._root, note=driver.own_note())
             driver.detach(core)
             self.core, self._driver = core, driver
-        if self._is_closed:  # another thread may have closed it before it had this core
+        if self.is_closed:  # another thread may have closed it before it had this core
             driver.abandon(core)
         ticket = core.want(driver.detach, driver.now_ms())
         driver.wake(core)
@@ -66,7 +66,7 @@ class Caching:
 
     def close(self) -> None:
         """Close the cache without waiting. Safe in any thread, and in the garbage collector."""
-        self._is_closed = True
+        self.is_closed = True
         core, driver = self.core, self._driver
         if core is not None and driver is not None and not driver.is_forked:
             with suppress(RuntimeError):  # the loop is closed

@@ -118,6 +118,8 @@ class Client:
     async def open(self) -> Self:
         """Connect. ``async with`` does this, and closes at the end.
 
+        A closed client opens again, with a new session. Its earlier holds stay lost.
+
         Raises:
             Unreachable: no node granted a session in time; the message names the last failure.
             AuthFailed: the service did not accept the credentials.
@@ -139,7 +141,7 @@ class Client:
 
     async def __aenter__(self) -> Self:
         statement = entering(self)
-        if not self._was_opened or self.state is State.CLOSED:
+        if not (self._was_opened and self._engine.is_open):
             await self.open()
         statement.on_end(self._engine.posting(lambda driver: driver.begin_closing()))
         return self

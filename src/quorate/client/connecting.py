@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable
+from functools import partial
 
 from quorate.client.address import Duration
 from quorate.client.client import Client
 from quorate.client.engine import Engine
-from quorate.client.settings import read_settings
+from quorate.client.settings import new_engine
 from quorate.client.values import Sasl
 
 
@@ -50,7 +51,8 @@ def connect(
     Raises:
         UsageError: an argument or a variable is invalid.
     """
-    settings, context, root = read_settings(
+    engine, root = new_engine(
+        partial(Engine, waits=wait),
         hosts,
         session_timeout_ms=session_timeout_ms,
         request_timeout_ms=request_timeout_ms,
@@ -59,4 +61,4 @@ def connect(
         exactly_once=exactly_once,
         hangup_timeout_ms=hangup_timeout_ms,
     )
-    return Client(Engine(settings, context, waits=wait), root)
+    return Client(engine, root)

@@ -74,8 +74,14 @@ _CHECK_MS_MIN: Final = 10
 
 FORKED: Final = (
     "this client, hold or iterator was opened before a fork and belongs to the parent process; "
-    "make another one in the child (a client of connect_sync(lazy=True) does that by itself)"
+    "make another one in the child. A blocking client does that by itself if it opens at its "
+    "first use, without `with` or open(), or has lazy=True"
 )
+NOT_OPEN: Final = (
+    "this client is not open; use `async with`, or await its open(). If an application's lifespan "
+    "does that, a test needs `with TestClient(app)`, which runs the lifespan"
+)
+OPEN_ALREADY: Final = "this client is open already; close it before you open it again"
 
 
 class Loop(Protocol):
@@ -172,23 +178,31 @@ class Driver(Environment, ABC):
     """What a wait raises when its caller is cancelled."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
-        self.settings = settings
+        self.on_connection: Callable[[], object] | None = None
+        self.open_socket: Callable[[], socket.socket] | None = None
+        self._reset(settings, tls)
+
+    def _configure(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
+        self.settings, self.tls = settings, tls
+        self._rotation = None if settings.login is None else Rotation(settings.login)
+        look_ms = (settings.hangup_timeout_ms or HANGUP_TIMEOUT_MS) // LOOKS_MIN
+        self._check_ms = min(max(look_ms, _CHECK_MS_MIN), CLOCK_CHECK_MS)
+
+    def _reset(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
+        """Take the state of a client that was never opened."""
+        self._configure(settings, tls)
         self.core = SessionCore(settings, self.random, 0)
         self.router: Router | None = None
         self.front: SessionCore | Router = self.core
         self.is_forked = False
         self.closer: ContenderCore | None = None
-        self.on_connection: Callable[[], object] | None = None
         self.actors: Any = None
         self.feeds: Any = None
         self._pid = 0
         self._replicas: Replicas | None = None
-        self._rotation = None if settings.login is None else Rotation(settings.login)
         self._opening: dict[Inbox[State], QuorateError | None] = {}  # waiters, and their refusals
         self._logs: defaultdict[SessionCore, SessionLog] = defaultdict(SessionLog)
         self._timeouts: dict[Request[Any], Timer] = {}
-        self.tls = tls
-        self.open_socket: Callable[[], socket.socket] | None = None
         self._loop: Loop | None = None
         self._links: dict[SessionCore, Link] = {}
         self._core_by_link: dict[Link, SessionCore] = {}
@@ -196,8 +210,6 @@ class Driver(Environment, ABC):
         self._pending_effects: deque[tuple[SessionCore, Effects]] = deque()
         self._timer: Timer | None = None
         self._timer_ms = 0
-        look_ms = (settings.hangup_timeout_ms or HANGUP_TIMEOUT_MS) // LOOKS_MIN
-        self._check_ms = min(max(look_ms, _CHECK_MS_MIN), CLOCK_CHECK_MS)
         self._is_turn_due = False
         # The last turn with replies had only one, so the next read need not wait for a batch.
         self._has_single_caller = False
@@ -233,8 +245,17 @@ class Driver(Environment, ABC):
     def loop(self) -> Loop:
         """The client's event loop. Raises ``UsageError`` if the client was never opened."""
         if self._loop is None:
-            raise UsageError("this client is not open; use `async with`, or await its open()")
+            raise UsageError(NOT_OPEN)
         return self._loop
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the client has begun, and is not closed."""
+        return not (self._loop is None or self.is_forked or self.front.state is State.CLOSED)
+
+    def admits(self, participant: Participant) -> bool:
+        """Whether a participant is new or runs here, and is not of an earlier opening."""
+        return not hasattr(participant, "core") or participant.core in self.cores
 
     # ---- for callers ---------------------------------------------------------------------------
 
@@ -272,8 +293,8 @@ class Driver(Environment, ABC):
 
     async def connected(self) -> None:
         """Wait until the client is connected. Raise as ``open`` does, but do not close it."""
-        states = self.listen()
-        self._opening[states] = None
+        states, listeners, opening = self.listen(), self._listeners, self._opening
+        opening[states] = None
         timeout_ms = self.settings.request_timeout_ms
         due_ms = self.now_ms() + timeout_ms
         try:
@@ -284,8 +305,8 @@ class Driver(Environment, ABC):
             reason = f"no node granted a session within {timeout_ms} ms; {self.front.last_failure}"
             raise Unreachable(reason) from None
         finally:
-            self._listeners.remove(states)
-            refusal = self._opening.pop(states)
+            listeners.remove(states)
+            refusal = opening.pop(states)
         if error := self.front.failure or refusal:
             raise error
 
@@ -561,14 +582,17 @@ class Driver(Environment, ABC):
 
     def abandon(self, participant: Participant) -> None:
         """Make a participant release or stop waiting; its znode is deleted in the background."""
-        if not self.loop.is_closed() and not self.is_forked:
+        if self.generation and not self.admits(participant):
+            participant.leave()  # its session has ended
+        elif not self.loop.is_closed() and not self.is_forked:
             self.front.leave(participant, self.now_ms())
             self._turn()
 
     def wake(self, participant: Participant) -> None:
         """Resume a participant's state machine after code outside the core changed its input."""
-        self.front.wake(participant, self.now_ms())
-        self._turn()
+        if not self.generation or self.admits(participant):
+            self.front.wake(participant, self.now_ms())
+            self._turn()
 
     async def until(
         self, participant: Participant, is_reached: Callable[[], bool], due_ms: int | None
@@ -709,7 +733,7 @@ class Driver(Environment, ABC):
 
     def _turn_for(self, core: SessionCore) -> None:
         """Perform pending effects after ``core`` was changed directly, bypassing any router."""
-        if self.router is not None:
+        if self.router is not None and (not self.generation or core in self.cores):
             self.router.touch(core)
         self._turn()
 
@@ -888,6 +912,11 @@ def abandoning(participant: Participant) -> Callable[[Driver], object]:
 
 
 _DRIVERS: Final[weakref.WeakSet[Driver]] = weakref.WeakSet()
+
+
+def open_drivers() -> list[Driver]:
+    """The drivers of this process's open clients, asyncio and blocking."""
+    return [driver for driver in list(_DRIVERS) if driver.is_open]
 
 
 def _after_fork() -> None:

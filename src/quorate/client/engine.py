@@ -3,6 +3,8 @@
 Effects are performed once per iteration of the event loop, so requests made together are sent
 together; only a read is sent at once, if no other task seems to be making calls. A request costs
 one future, and only a connection attempt needs a task.
+
+A closed engine can be opened again, on any loop. It is reset in place, since recipes refer to it.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ from quorate.client.dialling import (
     replace_descriptor,
     shuffled_addresses,
 )
-from quorate.client.driver import FORKED, Driver, Link, Loop, Owner
+from quorate.client.driver import FORKED, OPEN_ALREADY, Driver, Link, Loop, Owner
 from quorate.client.errors import ClientClosed
 from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.tls import why_refused
@@ -55,22 +57,75 @@ class Engine(Driver):
 
     CANCELLED = asyncio.CancelledError
 
+    _resumes_on: Loop | None = None  # ``start_over`` has closed it there behind the program's back
+
     def __init__(
         self, settings: SessionSettings, tls: ssl.SSLContext | None = None, *, waits: bool = True
     ) -> None:
         super().__init__(settings, tls)
-        self._waits = waits
+        self._waits, self._own = waits, (settings, tls)
 
     async def start(self) -> None:
         """Connect, and wait for the session; raises as ``open`` does."""
         if self._loop is not None:
-            raise UsageError("this client was opened before; make another one")
-        self.begin(asyncio.get_running_loop())
+            if self.front.state is not State.CLOSED and (
+                self.is_forked or not self._loop.is_closed()
+            ):
+                raise UsageError(FORKED if self.is_forked else OPEN_ALREADY)
+            self._renew()
+        self._begin_here()
         if self._waits:
             await self.open()
 
+    @property
+    def is_open(self) -> bool:
+        """Whether the client has begun, and neither it nor its event loop is closed."""
+        return super().is_open and not self.loop.is_closed()
+
+    def _begin_here(self) -> None:
+        if (target := self.target(*self._own)) != self._own:
+            self._configure(*target)
+        self._resumes_on = None
+        self.begin(asyncio.get_running_loop())
+
+    def _renew(self) -> None:
+        """Forget an opening that is closed, or whose loop cannot close it any more."""
+        if self.front.state is not State.CLOSED:
+            for core in self.cores:
+                core.lease_keeper.end_holds("the client's event loop has ended")
+            self.front.end()
+            self.disown()
+        if self._timer is not None:
+            self._timer.cancel()
+        for feed in self.feeds.open.values() if self.feeds is not None else ():
+            feed.is_over, feed.number = True, 0  # the next opening numbers its feeds anew
+        self.generation += 1
+        self._reset(*self._own)
+
+    def start_over(self) -> None:
+        """Close an open client; its next call on the same loop opens it again."""
+        loop = cast("asyncio.AbstractEventLoop", self._loop)
+        if not self.is_open or self.front.is_closing:
+            return
+
+        async def close() -> None:
+            if await self.stop():
+                self._renew()
+                self._resumes_on = loop
+
+        if asyncio._get_running_loop() is not None:  # noqa: SLF001 - the other one raises
+            raise UsageError(
+                "quorate_server cannot take over an open client from within an event loop; "
+                "request the fixture as an argument"
+            )
+        if loop.is_running():
+            asyncio.run_coroutine_threadsafe(close(), loop).result()
+        else:
+            loop.run_until_complete(close())
+
     async def stop(self, caller: object = None, job_contender: ContenderCore | None = None) -> bool:
         """Close the client, on behalf of the current task."""
+        self._resumes_on = None
         return await super().stop(
             caller or asyncio.current_task(), job_contender or JOB_CONTENDER.get()
         )
@@ -107,17 +162,25 @@ class Engine(Driver):
         await self.refute(contender, None)
 
     def _callers_loop(self) -> Loop:
-        loop = self._loop or self.loop  # the property raises if the client is not open
+        loop = self._loop or self._resume()
         if self.is_forked:
             raise UsageError(FORKED)
         if loop is not asyncio.get_running_loop():
             if self.front.state is State.CLOSED:
-                raise ClientClosed("this client is closed")
+                raise ClientClosed(
+                    "this client is closed; `async with` opens it again. If an application's "
+                    "lifespan does that, a test needs `with TestClient(app)`"
+                )
             raise UsageError(
                 "this client belongs to the event loop that opened it; open one client per loop, "
                 "or use quorate.connect_sync, which works in every thread"
             )
         return loop
+
+    def _resume(self) -> Loop:
+        if self._resumes_on is not None and self._resumes_on is asyncio.get_running_loop():
+            self._begin_here()
+        return self.loop  # raises if the client is not open
 
     def _cancel_later(self) -> None:
         self.loop.call_soon(partial(_cancel_again, asyncio.current_task()))

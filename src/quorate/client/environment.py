@@ -1,4 +1,4 @@
-"""What a client takes from its process: the clocks, random numbers and the process's name.
+"""What a client takes from its process: clocks, random numbers, its name and its cluster.
 
 Every engine is an ``Environment``, and the client asks only its engine. The simulator gives each
 of its clients virtual time and a seed, and real clients in the same process are not affected.
@@ -6,24 +6,40 @@ of its clients virtual time and a seed, and real clients in the same process are
 
 from __future__ import annotations
 
+import ssl
 import time
 from collections.abc import Callable
 from random import Random, SystemRandom
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 from quorate.client import clock, naming
 from quorate.client.address import Duration, milliseconds
+from quorate.client.core.effects import SessionSettings
 
 T = TypeVar("T")
+Target: TypeAlias = tuple[SessionSettings, ssl.SSLContext | None]
 
 
 class Environment:
-    """The operating system's clocks and randomness, and the deadlines of calls."""
+    """The operating system's clocks and randomness, and the deadlines of calls.
 
+    Attributes:
+        generation: rises when the client is opened again, perhaps on another cluster.
+    """
+
+    generation = 0
     random: Random = SystemRandom()  # leaves the program's own sequence alone, and survives a fork
     now_ms = staticmethod(clock.now_ms)
     own_note = staticmethod(naming.own_note)
     is_traced = True  # if the program has set a tracer provider (``tracing.py``)
+
+    def target(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
+        """What a client with these settings opens with now. ``stand_ins.py`` replaces it."""
+        return settings, tls
+
+    def start_over(self) -> None:
+        """End the client's session from any thread, so that the next one asks for ``target``."""
+        raise NotImplementedError
 
     def noted(self, make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
         """Wrap the factory ``make`` so that it gets ``note=``, the data of a participant's znode.

@@ -170,7 +170,7 @@ class PasswordRefused(AuthFailed, Unreachable):
 
 
 class ClientClosed(DidNotHappen):
-    """The client is closed; make another one."""
+    """The client is closed; open it again, or make another one."""
 
 
 class Withheld(Overloaded):

@@ -9,16 +9,20 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Iterable
-from typing import Any, Final
+from collections.abc import Callable, Iterable
+from typing import Any, Final, TypeVar
 
 from quorate.client.address import Duration, encode_user, milliseconds
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.login import Login
+from quorate.client.environment import Environment
 from quorate.client.hosts import read_hosts
+from quorate.client.stand_ins import follow
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
+
+E = TypeVar("E", bound=Environment)
 
 SERVERS_VARIABLE: Final = "QUORATE_SERVERS"
 AUTH_VARIABLE: Final = "QUORATE_AUTH"
@@ -29,6 +33,20 @@ DEFAULT_SERVERS: Final = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183"
 
 SESSION_TIMEOUT_MS: Final = 10_000
 REQUEST_TIMEOUT_MS: Final = 30_000
+
+
+def new_engine(
+    make: Callable[[SessionSettings, ssl.SSLContext | None], E],
+    hosts: str | Iterable[str] | None,
+    **arguments: Any,
+) -> tuple[E, str]:
+    """An engine for the arguments of ``connect``, and the chroot. Raises as ``read_settings``."""
+    settings, context, root = read_settings(hosts, **arguments)
+    engine = make(settings, context)
+    if hosts is None:
+        arguments["tls"] = False
+        follow(engine, root, lambda other: read_settings(other, **arguments)[0])
+    return engine, root
 
 
 def read_settings(

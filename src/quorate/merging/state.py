@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 FORKED: Final = (
     "this merging value belongs to the parent process; ask the replica for its `state` after the "
-    "fork, with a client of connect_sync(lazy=True)"
+    "fork, with a blocking client that opens at its first use"
 )
 
 

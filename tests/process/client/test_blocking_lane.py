@@ -76,7 +76,7 @@ def posts(monkeypatch):
 def lent(client):
     """Wait until the next call can use the lane."""
     for _ in range(1_000):
-        lane = client._engine._lane(requests.exists(encode_path("/", client._root), "/"))
+        lane = client._engine._opening.lane(requests.exists(encode_path("/", client._root), "/"))
         if lane is not None and not lane.last.claims:
             return
         client.exists("/")
@@ -510,7 +510,7 @@ def test_holders_are_told_if_the_clients_thread_dies(server):
         hold, told, thread = (
             client.lock("/dies").acquire(),
             threading.Event(),
-            client._engine._thread,
+            client._engine._opening.thread,
         )
         hold.on_lost(told.set)
         thread.call_soon_threadsafe(sys.exit)

@@ -1,4 +1,4 @@
-"""``connect_sync(lazy=True)`` among threads, outages, forks and gevent, on a real node."""
+"""A blocking client that opens at its first use, among threads, outages, forks and gevent."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ needs_gevent = pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is
 def test_it_opens_once_at_first_use_and_stays_closed(server):
     """Making recipes is no use; threads that come together share one session and one thread."""
     before = set(threading.enumerate())
-    client, unused = (quorate.connect_sync(server.hosts, lazy=True) for _ in range(2))
+    client, unused = (quorate.connect_sync(server.hosts) for _ in range(2))
     client.lock("/once")(print)
     client.follow("/once").close()
     assert (client.session.id, set(threading.enumerate()) - before) == (0, set())
@@ -46,7 +46,7 @@ def test_it_opens_once_at_first_use_and_stays_closed(server):
 
 def test_first_calls_in_an_outage_fail_as_later_ones_do(server):
     """Each keeps its own timeout, and the client works when the node is back."""
-    patient = quorate.connect_sync(server.hosts, lazy=True, request_timeout_ms=3_600_000)
+    patient = quorate.connect_sync(server.hosts, request_timeout_ms=3_600_000)
     hasty = quorate.connect_sync(server.hosts, lazy=True, request_timeout_ms=100)
     with closing(patient), closing(hasty):
         with server.pause():
@@ -71,7 +71,8 @@ def test_a_forked_child_has_its_own_session_and_leaves_the_parents_alone(server,
     """It leaves the block that it inherited, closes its client, and exits in the usual way."""
     program = f"""
         {patch}
-        client = quorate.connect_sync(HOSTS + "/fork{len(patch)}", lazy=True)
+        client = quorate.connect_sync(HOSTS + "/fork{len(patch)}", lazy={bool(patch)})
+        {"client.open()" if patch else ""}
         client.ensure("/")
         lock, counter, states = client.lock("/lock"), client.counter("/n"), client.states()
         events, unopened = client.watch("/n").open(), client.watch("/n")
@@ -114,7 +115,7 @@ def test_a_child_that_was_forked_in_a_block_waits_for_that_lock(server):
     """It is not the holder, so its own block is no nesting."""
     program = """
         import multiprocessing
-        client = quorate.connect_sync(HOSTS, lazy=True)
+        client = quorate.connect_sync(HOSTS)
         lock = client.lock("/nested")
         work = multiprocessing.get_context("fork").Process(target=lock(print), args=["child"])
         with lock:
@@ -131,7 +132,7 @@ def test_jobs_and_handles_from_before_the_fork_work_in_the_child(server):
     """Closing them there leaves the parent's part in the job alone."""
     program = """
         from quorate.objects import shipped
-        client = quorate.connect_sync(HOSTS, lazy=True)
+        client = quorate.connect_sync(HOSTS)
         counter, runners = client.object("/object", shipped.Counter), set()
         job = client.job("/job", lambda run: runners.add(os.getpid()), every_ms=50, missed="all")
         def wait_for_a_run():
@@ -166,7 +167,7 @@ def test_a_fork_may_come_while_another_thread_opens(server):
                 os._exit(0)
             return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
         for step in range(10):
-            client = quorate.connect_sync(HOSTS, lazy=True)
+            client = quorate.connect_sync(HOSTS)
             opener = threading.Thread(target=client.get, args=["/"])
             print(in_child(client))
             opener.start()
@@ -183,7 +184,7 @@ def test_a_fork_may_come_while_another_thread_opens(server):
 def test_gevent_may_patch_after_the_fork(server):
     """As gunicorn's gevent workers do with --preload."""
     program = f"""
-        client = quorate.connect_sync(HOSTS, lazy=True)
+        client = quorate.connect_sync(HOSTS)
         add = client.lock("/late-lock")(client.counter("/late").add)
         add()
         if not (child := os.fork()):
@@ -202,7 +203,7 @@ def test_the_exit_of_the_interpreter_ends_the_session(server):
     program = """
         import atexit
         client = quorate.connect_sync(
-            HOSTS, lazy=True, session_timeout_ms=60_000, hangup_timeout_ms=0
+            HOSTS, session_timeout_ms=60_000, hangup_timeout_ms=0
         )
         atexit.register(lambda: print(client.counter("/exits").add()))
         client.lock("/exit").acquire()
@@ -214,7 +215,7 @@ def test_the_exit_of_the_interpreter_ends_the_session(server):
 
 def test_wrong_credentials_fail_the_first_call_and_all_later_ones(server):
     """No request is sent without them."""
-    client = quorate.connect_sync(server.hosts, lazy=True, auth=quorate.Sasl("ann", "wrong"))
+    client = quorate.connect_sync(server.hosts, auth=quorate.Sasl("ann", "wrong"))
     with closing(client):
         for _ in range(2):
             with pytest.raises(quorate.AuthFailed):

@@ -113,11 +113,10 @@ def test_the_last_news_is_not_lost_between_two_threads():
             if self:
                 return super().popleft()
             self.append(State.CLOSED)
-            inbox.is_over = engine._is_over = True
+            inbox.is_over = engine._opening.is_over = True
             raise IndexError
 
     engine = SyncEngine(SessionSettings((Endpoint("nowhere", 1),)))
-    engine._loop = object()
     inbox = Inbox()
     inbox.items = Changing()
     assert engine.next(inbox) is State.CLOSED

@@ -215,7 +215,7 @@ def test_a_timeout_passes_through_a_process_pool():
         (lambda client: client.lock("/l").if_free()(lambda: (yield)), "yield"),
         (lambda _: quorate.connect("a").lock("/l")(print), "connect_sync"),
         (lambda client: client.lock("/l", delay_ms=-1), "delay_ms"),
-        (lambda client: client.lock("/l").acquire(), "not open"),
+        (lambda _: asyncio.run(quorate.connect("a").lock("/l").acquire()), "not open"),
         (lambda client: client.semaphore("/s", permits=0), "permits"),
         (lambda client: client.barrier("/b", parties=1.5), "parties"),
         (lambda client: client.counter("/n").add(0.5), "whole numbers"),

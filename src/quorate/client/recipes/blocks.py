@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
 from quorate.client.caller import Interruption, current
-from quorate.client.core.participant import Participant
+from quorate.client.core.participant import Participant, Stage
 from quorate.client.engine import Engine
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, shown_path
 from quorate.client.pairing import Exit, Pairing
@@ -88,7 +88,9 @@ class Blocks:
 
 
 async def is_leaving(engine: Engine, participant: Participant) -> bool:
-    """Whether a participant was told to leave, if only by the end of its statement."""
+    """Whether a participant was told to leave, if only by the end of its statement or client."""
+    if participant.stage is Stage.OUT and participant.core.is_closing:
+        return True
     return participant.wants_out or await engine.until(
         participant, lambda: participant.wants_out, engine.due(0)
     )

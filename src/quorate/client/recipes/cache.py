@@ -65,7 +65,11 @@ class Cache:
             encode_acl(acl)  # to refuse a bad one now
         self._client, self._engine, self._acl = client, engine, acl
         self._lock = lock_of(self._wire_path)
-        self._caching = Caching(path, root)
+        self._root = root
+        self._begin()
+
+    def _begin(self) -> None:
+        self._caching, self._generation = Caching(self.path, self._root), self._engine.generation
         weakref.finalize(self, self._caching.close).atexit = False  # exit handlers may read
 
     async def get(self, *, timeout_ms: Duration | None = None) -> Znode | None:
@@ -200,10 +204,13 @@ class Cache:
     async def close(self) -> None:
         """Drop the copy and refuse further calls, so that no write waits for this cache."""
         self._caching.close()
+        self._generation = self._engine.generation
         if (core := self._caching.core) is not None and core.reader and not core.reader.error:
             await self._engine.leave(core.reader)
 
     async def __aenter__(self) -> Self:
+        if self._caching.is_closed and self._generation != self._engine.generation:
+            self._begin()  # the client was opened again
         self._caching.require_open()
         return self
 

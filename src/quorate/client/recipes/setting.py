@@ -7,7 +7,7 @@ outdated copy does no harm, because the next caller sees the newer event.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, Self, TypeVar
 
 from quorate.client.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
@@ -63,12 +63,20 @@ class Setting(Changes[T]):
     """
 
     def __init__(self, client: Client, engine: Engine, decoding: Decoding[T], root: str) -> None:
-        reader = _Reader(client, decoding)
-        super().__init__(engine, client.watch(decoding.path), reader.read, reader.key)
         self.path, self._wire_path = decoding.path, encode_path(decoding.path, root)
         self._client, self._decoding = client, decoding
+        self._begin(engine)
+
+    def _begin(self, engine: Engine) -> None:
+        reader = _Reader(self._client, self._decoding)
+        super().__init__(engine, self._client.watch(self.path), reader.read, reader.key)
         self._copy: _Copy[T] | None = None
-        self._is_closed = False
+        self._is_closed, self._generation = False, engine.generation
+
+    async def __aenter__(self) -> Self:
+        if self._generation != self._engine.generation:
+            self._begin(self._engine)
+        return self
 
     async def get(self, *, timeout_ms: Duration | None = None) -> T:
         """The current value, for as many tasks as you like. It is read only after a change.
@@ -80,6 +88,8 @@ class Setting(Changes[T]):
             TimedOut: no value is known yet, and no node answers within ``timeout_ms``.
             ClientClosed: the setting or its client is closed.
         """
+        if self._generation != self._engine.generation and not self._is_closed:
+            self._begin(self._engine)  # the copy may be of another cluster
         copy, state = self._copy, self._client.state
         if self._is_closed:
             raise ClientClosed(f"the setting {shown_path(self.path)} is closed")
@@ -115,5 +125,5 @@ class Setting(Changes[T]):
 
     async def close(self) -> None:
         """Stop following."""
-        self._is_closed, self._copy = True, None
+        self._is_closed, self._copy, self._generation = True, None, self._engine.generation
         await super().close()

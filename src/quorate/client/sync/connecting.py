@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable
-from typing import cast
+from functools import partial
 
 from quorate.client.address import Duration
-from quorate.client.settings import read_settings
+from quorate.client.settings import new_engine
 from quorate.client.sync.client import Client
 from quorate.client.sync.engine import Engine
-from quorate.client.sync.lazy import LazyEngine
 from quorate.client.values import Sasl
 
 
@@ -25,10 +24,13 @@ def connect(
     exactly_once: bool | None = None,
     hangup_timeout_ms: Duration | None = None,
 ) -> Client:
-    """Create a blocking client. It connects when opened: ``with quorate.connect_sync() as client``.
+    """Create a blocking client. It connects at its first use, so it can stand at module level.
 
-    With ``lazy=True`` it can stand at module level. It has no thread or socket until its first
-    use, opens a session of its own in each forked child, and closes when the interpreter exits.
+    Until then it has no thread or socket. It opens a session of its own in each forked child, and
+    closes when the interpreter exits.
+
+    ``with`` and ``open()`` connect at once, and bind the client to this process: a forked child
+    cannot use it, and an error closes it. With ``lazy=True`` they only wait for the session.
 
     ``quorate.connect`` describes the other arguments, and the variables that it reads if there are
     no ``hosts``.
@@ -36,7 +38,8 @@ def connect(
     Raises:
         UsageError: an argument or a variable is invalid.
     """
-    settings, context, root = read_settings(
+    engine, root = new_engine(
+        partial(Engine, lazy=lazy),
         hosts,
         session_timeout_ms=session_timeout_ms,
         request_timeout_ms=request_timeout_ms,
@@ -45,5 +48,4 @@ def connect(
         exactly_once=exactly_once,
         hangup_timeout_ms=hangup_timeout_ms,
     )
-    engine = cast("Engine", LazyEngine(settings, context)) if lazy else Engine(settings, context)
     return Client(engine, root)

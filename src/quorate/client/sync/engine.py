@@ -1,26 +1,25 @@
-"""The blocking client's engine: the code that runs in the calling threads.
+"""The blocking client's engine: passes each call to the right ``Opening``, in the calling thread.
 
-A session must send heartbeats while the program computes, or it loses its locks, so each client has
-a thread (``thread_driver.py``). A caller posts its work to that thread, and waits for an
-``Outcome``. If no other call is in progress, it may do the I/O itself instead (``lane.py``).
+A client that nobody has opened starts connecting at its first call, which queues its request as
+during an outage. So that call has the same timeouts and errors as later ones, and an unreachable
+service does not close the client. Such a client gets another opening in each forked child. One that
+``start`` has opened is *bound* to its process instead, unless it is lazy.
 
-The thread is a daemon: a program can exit without closing its client, and the session then times
-out. Threads do not survive ``fork``: a child's calls raise ``UsageError``.
-
-Invariant: every call ends. A caller registers before it checks ``_is_over``, and closing sets that
-flag before it fails the registered calls.
+Invariant: a participant or an inbox never passes from one opening to the next. An earlier opening
+is closed or inherited, so it sends nothing and refuses to wait.
 """
 
 from __future__ import annotations
 
-import os
+import socket
 import ssl
+import sys
 import threading
 import time
+import weakref
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
-from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.client import feed_host
@@ -33,13 +32,12 @@ from quorate.client.core.parties import PartyCore
 from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
-from quorate.client.driver import FORKED, Driver, Loop
+from quorate.client.driver import FORKED, OPEN_ALREADY, Driver, Loop
 from quorate.client.environment import Environment
 from quorate.client.errors import ClientClosed
-from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.statements import NOTHING, Action
-from quorate.client.sync.lane import Lane
-from quorate.client.sync.loop_thread import LoopThread, Outcome, Task
+from quorate.client.sync.loop_thread import Outcome
+from quorate.client.sync.opening import Opening
 from quorate.client.sync.thread_driver import ThreadDriver
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
@@ -55,83 +53,160 @@ T = TypeVar("T")
 class Engine(Environment):
     """Runs a client's sessions for blocking callers. ``Driver`` documents the methods."""
 
-    def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
-        self._driver = ThreadDriver(settings, tls)
-        self.connect_through = self._driver.connect_through
-        self.forget = self._driver.forget
-        self.warn_if_open = self._driver.warn_if_open
-        self._thread: LoopThread | None = None
-        self._pid = 0  # of the process that has opened it
-        self._is_over = self._has_replicas = False
-        self._end_calls = count()
-        self._waiting: set[Outcome[Any]] = set()
+    def __init__(
+        self, settings: SessionSettings, tls: ssl.SSLContext | None = None, *, lazy: bool = False
+    ) -> None:
+        self._settings, self._tls, self._is_lazy = settings, tls, lazy
+        self._is_bound = self._is_closed = False
+        self._opening = Opening(ThreadDriver(settings, tls))
+        self._earlier: Opening | None = None  # the last that had begun; it stands for all of them
+        self._owners: weakref.WeakKeyDictionary[Inbox[Any], Opening] = weakref.WeakKeyDictionary()
+
+    def __del__(self) -> None:
+        # Each such client would keep a thread. ``Client`` warns of those that were opened.
+        if not (self._is_lazy or self._is_bound or sys.is_finalizing()):
+            self.warn_if_open()
+
+    # These are on the path of every lock and cached read, so a bound client saves the call.
 
     @property
     def core(self) -> SessionCore:
         """The session's state; callers must only read it."""
-        return self._driver.core
+        return (self._opening if self._is_bound else self._current()).driver.core
 
     @property
     def cores(self) -> list[SessionCore]:
-        return self._driver.cores
+        return (self._opening if self._is_bound else self._current()).driver.cores
 
     @property
     def front(self) -> SessionCore | Router:
-        return self._driver.front
+        return (self._opening if self._is_bound else self._current()).driver.front
 
     @property
     def router(self) -> Router | None:
-        return self._driver.router
+        return (self._opening if self._is_bound else self._current()).driver.router
 
     @property
     def is_forked(self) -> bool:
-        # uWSGI forks without Python's hooks, and a lane would write to the parent's socket.
-        return self._driver.is_forked or self._pid not in (0, os.getpid())
+        return self._is_bound and self._opening.is_forked
 
     @property
     def closer(self) -> ContenderCore | None:
-        return self._driver.closer
+        return self._opening.driver.closer
 
     @property
     def loop(self) -> Loop:
-        return self._driver.loop
+        return self._current().driver.loop
+
+    @property
+    def is_open(self) -> bool:
+        opening = self._current()
+        if opening.thread is None or opening.is_over or opening.is_forked:
+            return False
+        return opening.driver.front.state is not State.CLOSED
+
+    def wall_ms(self) -> int:
+        return self._opening.driver.wall_ms()
+
+    def connect_through(self, open_socket: Callable[[], socket.socket]) -> None:
+        self._opening.driver.connect_through(open_socket)
+
+    def warn_if_open(self) -> None:
+        self._opening.driver.warn_if_open()
+
+    # ---- opening and closing -------------------------------------------------------------------
 
     def start(self) -> None:
-        if self._thread is not None:
-            raise UsageError("this client was opened before; make another one")
-        self._pid = os.getpid()
-        self._thread = LoopThread(self._on_end)
+        opening = self._current()
+        if opening.is_over or opening.driver.front.state is State.CLOSED:
+            self._renew(opening)
+        elif self._is_bound:
+            raise UsageError(FORKED if opening.is_forked else OPEN_ALREADY)
+        opening = self._opening
+        if self._is_lazy or opening.thread is not None:  # after an error it goes on trying
+            self._begun().run(opening.driver.connected)
+            return
+        target = self.target(self._settings, self._tls)
         try:
-            self._post(self._driver.begin_on, self._thread)
-            self._run(self._driver.open)
+            self._is_bound = True
+            opening.begin(*target)
+            opening.run(opening.driver.open)
         except BaseException:
-            self._end_thread()
+            opening.end_thread()
+            self._is_bound = opening.thread is not None
             raise
 
     def stop(self) -> None:
-        if self._thread is not None and not self.is_forked:
-            with suppress(ClientClosed):
-                if not self._run(
-                    partial(self._driver.stop, threading.get_ident(), JOB_CONTENDER.get())
-                ):
-                    return
-            self._end_thread()
+        self._is_closed = True  # for children that are forked later
+        self._current().stop()
+
+    def start_over(self) -> None:
+        self._renew(self._current())
+
+    def _renew(self, opening: Opening) -> None:
+        """Close an opening, and make the client as it was before its first use."""
+        opening.stop()
+        self._is_bound = self._is_closed = False
+        self.generation += 1
+        self._replace(opening)
+
+    def _replace(self, old: Opening) -> Opening:
+        made = Opening(ThreadDriver(self._settings, self._tls))
+        made.driver.open_socket = old.driver.open_socket
+        if self._is_closed:
+            made.stop()
+        if old.thread is not None:
+            self._earlier = old
+        opening = self._opening = old.successor(made)
+        return opening
+
+    def _current(self) -> Opening:
+        """The opening for this process."""
+        opening = self._opening
+        return opening if self._is_bound or not opening.is_forked else self._replace(opening)
+
+    def _begun(self) -> Opening:
+        """The opening for a call, which may be the first."""
+        opening = self._opening if self._is_bound else self._current()
+        if opening.thread is None and not opening.is_over:
+            _refuse_gevents_pool()
+            target = self.target(self._settings, self._tls)
+            opening.close_at_exit()
+            opening.begin(*target)
+        return opening
+
+    def _of(self, participant: Participant) -> Opening:
+        """The opening in which a participant runs, has run or will run."""
+        opening = self._opening
+        if not self._is_bound and opening.is_forked:
+            opening = self._current()
+        if self._earlier is not None and not opening.driver.admits(participant):
+            return self._earlier
+        return opening if opening.thread is not None else self._begun()
+
+    def _owner(self, inbox: Inbox[Any]) -> Opening:
+        return self._owners.get(inbox) or self._owners.setdefault(inbox, self._begun())
+
+    # ---- calls ---------------------------------------------------------------------------------
 
     def call(self, request: Request[T]) -> T:
         outcome: Outcome[T] = Outcome()
         request.future = outcome
-        if lane := self._lane(request):
+        opening = self._opening
+        if lane := opening.lane(request):
             try:
                 if (answer := lane.call(request)) is not None:
-                    return answer[0] if answer else self._wait_for_core(outcome)
+                    return answer[0] if answer else opening.wait_for_core(outcome)
             except BaseException:
                 if not outcome.done():
-                    self._post(self._driver.give_up, request)
+                    opening.post(opening.driver.give_up, request)
                 raise
-        return self._wait(outcome, self._driver.submit, self._driver.give_up, request)
+        opening = self._begun()
+        return opening.wait(outcome, opening.driver.submit, opening.driver.give_up, request)
 
     def call_all(self, requests: Iterable[Request[T]]) -> list[T | QuorateError]:
-        return self._run(partial(self._driver.call_all, requests))
+        opening = self._begun()
+        return opening.run(partial(opening.driver.call_all, requests))
 
     def next(self, inbox: Inbox[T], due_ms: int | None = None) -> T | None:
         is_over = False
@@ -141,80 +216,100 @@ class Engine(Environment):
                 return inbox.items.popleft()
             if is_over:
                 return None
+            opening = self._owner(inbox)
             try:
-                self._run(partial(self._driver.wait_for_item, inbox, due_ms))
+                opening.run(partial(opening.driver.wait_for_item, inbox, due_ms))
             except ClientClosed:
                 is_over = True
 
     def with_driver(self, work: Callable[[Driver], Coroutine[Any, Any, T]]) -> T:
-        return self._run(partial(work, self._driver))
+        opening = self._begun()
+        return opening.run(partial(work, opening.driver))
 
     def wait_for_feed(self, feed: FeedCore, due_ms: int | None, *, for_batch: bool) -> None:
-        self._run(partial(feed_host.wait, self._driver, feed, due_ms, for_batch))
+        opening = self._owner(feed)
+        opening.run(partial(feed_host.wait, opening.driver, feed, due_ms, for_batch))
 
     def sleep(self, duration_ms: int) -> None:
         time.sleep(duration_ms / 1000)
 
     def listen(self) -> Inbox[State]:
-        return self._run(partial(_as_coroutine, self._driver.listen))
+        opening = self._begun()
+        inbox = opening.run(partial(_as_coroutine, opening.driver.listen))
+        self._owners[inbox] = opening
+        return inbox
 
     def watch(self, inbox: WatchInbox, path: str, due_ms: int | None = None) -> None:
-        self._run(partial(self._driver.watch, inbox, path, due_ms))
+        opening = self._owners[inbox] = self._begun()  # it may have failed in an earlier one
+        opening.run(partial(opening.driver.watch, inbox, path, due_ms))
+
+    def forget(self, inbox: Inbox[Any]) -> None:
+        if (opening := self._owners.get(inbox)) is not None and not opening.is_forked:
+            opening.driver.forget(inbox)
 
     def enter(self, participant: Participant, due_ms: int | None) -> bool:
+        opening = self._begun()
         try:
-            lane, holds = self._lane(participant), None
+            lane, holds = opening.lane(participant), None
             if lane is not None and isinstance(participant, ContenderCore):
                 holds = lane.acquire(participant, due_ms)
-            if holds:
-                self._note_lock()
-            wait = self._driver.enter if holds is None else self._driver.wait_for_grant
-            return holds or self._run(partial(wait, participant, due_ms))
+            driver = opening.driver
+            if holds and driver.router is not None:
+                driver.router.bypassed_locks += 1  # no thread switch comes between these bytecodes
+            wait = driver.enter if holds is None else driver.wait_for_grant
+            return holds or opening.run(partial(wait, participant, due_ms))
         except BaseException:  # Ctrl-C may come just after the grant
-            self.abandon(participant)
+            opening.post(opening.driver.abandon, participant)
             raise
 
     def leave(self, participant: Participant) -> None:
         try:
-            lane = self._lane(participant)
+            opening = self._opening
+            lane = opening.lane(participant)  # it releases only what it has taken itself
             if lane and isinstance(participant, ContenderCore) and lane.release(participant):
-                self._note_lock()
+                if (router := opening.driver.router) is not None:
+                    router.bypassed_locks += 1
                 return
-            if not self.is_forked:
+            opening = self._of(participant)
+            if not opening.is_forked:
                 with suppress(ClientClosed):
-                    self._run(partial(self._driver.leave, participant))
+                    opening.run(partial(opening.driver.leave, participant))
         except BaseException:
             self.abandon(participant)
             raise
 
     def detach(self, participant: Participant) -> None:
-        self._post(self._driver.detach, participant)
+        opening = self._of(participant)
+        opening.post(opening.driver.detach, participant)
 
     def share(self, replica: ReplicaCore) -> None:
         with late_import():  # loads msgspec
             from quorate.client.sync.exits import flush_at_exit  # noqa: PLC0415
 
-        self._has_replicas = True
-        self._run(partial(_as_coroutine, partial(self._driver.share, replica)))
+        opening = self._of(replica)
+        opening.has_replicas = True
+        opening.run(partial(_as_coroutine, partial(opening.driver.share, replica)))
         flush_at_exit(replica, self.with_driver)
 
     def if_blocking(self, call: Callable[[], T], _advice: str) -> T:
         return call()
 
     def finish(self, call: ParkedCall, due_ms: int | None) -> None:
+        opening = self._of(call)
         try:
-            self._run(partial(self._driver.finish, call, due_ms))
+            opening.run(partial(opening.driver.finish, call, due_ms))
         except ClientClosed:
             raise OutcomeUnknown(f"call {call.parent}: the client was closed meanwhile") from None
 
     def pass_barrier(self, party: PartyCore, due_ms: int | None) -> None:
+        opening = self._begun()
         try:
-            self._run(partial(self._driver.pass_barrier, party, due_ms))
+            opening.run(partial(opening.driver.pass_barrier, party, due_ms))
         except QuorateError:
             raise
         except BaseException as interruption:  # Ctrl-C cannot be put off as a cancellation can
             with suppress(QuorateError):
-                error = self._run(partial(self._driver.conclude, party))
+                error = opening.run(partial(opening.driver.conclude, party))
                 if error is None:
                     interruption.add_note(f"barrier {party.parent}: this party has passed")
                 elif isinstance(error, OutcomeUnknown):
@@ -222,137 +317,59 @@ class Engine(Environment):
             raise
 
     def abandon(self, participant: Participant) -> None:
-        self._post(self._driver.abandon, participant)
+        opening = self._of(participant) if hasattr(participant, "core") else self._opening
+        opening.post(opening.driver.abandon, participant)
 
     def posting(self, work: Callable[[Driver], object]) -> Action:
         """The action wakes nobody: the client's thread finds the work before it does any other."""
-        if self._thread is None or self._is_over or self.is_forked:
+        opening = self._opening
+        if opening.thread is None or opening.is_forked:
+            if self._is_bound:
+                return NOTHING
+            opening = self._begun()
+        if opening.thread is None or opening.is_over:
             return NOTHING
-        return partial(self._thread.posts.append, partial(work, self._driver))
+        return partial(opening.thread.posts.append, partial(work, opening.driver))
 
     def wake(self, participant: Participant) -> None:
-        self._post(self._driver.wake, participant)
+        opening = self._of(participant)
+        opening.post(opening.driver.wake, participant)
 
     def until(
         self, participant: Participant, is_reached: Callable[[], bool], due_ms: int | None
     ) -> bool:
+        opening = self._of(participant)
         with suppress(ClientClosed):
-            self._run(partial(self._driver.until, participant, is_reached, due_ms))
+            opening.run(partial(opening.driver.until, participant, is_reached, due_ms))
         return is_reached()
 
     def on_lost(self, contender: ContenderCore, call: Callable[[], object]) -> None:
         """When the hold is lost, run ``call`` in a new thread, where it may use the client."""
         start = threading.Thread(target=call, name="quorate-on-lost", daemon=True).start
+        opening = self._of(contender)
         try:
-            self._run(partial(_as_coroutine, partial(self._driver.on_lost, contender, start)))
+            opening.run(partial(_as_coroutine, partial(opening.driver.on_lost, contender, start)))
         except ClientClosed:
             if contender.lost:
                 start()
 
     def refute(self, contender: ContenderCore, error: QuorateError | None) -> None:
-        self._run(partial(self._driver.refute, contender, error))
+        opening = self._of(contender)
+        opening.run(partial(opening.driver.refute, contender, error))
 
-    # ---- in the caller's thread ----------------------------------------------------------------
 
-    def _lane(self, subject: Request[Any] | Participant) -> Lane | None:
-        """The lane for a request or a lock, if the calling thread may do its own I/O now.
+def _refuse_gevents_pool() -> None:
+    """Under gevent, raise ``UsageError`` unless the caller runs in the main OS thread.
 
-        It may not while work is queued for the client's thread: its request would overtake that.
-        """
-        thread = self._thread
-        if thread is None or thread.posts or thread.ident == threading.get_ident():
-            return None
-        if self._has_replicas and self._driver.interrupted_update():
-            return None
-        return None if self.is_forked else self._driver.lane or self._driver.lane_for(subject)
-
-    def _note_lock(self) -> None:
-        if (router := self._driver.router) is not None:
-            router.bypassed_locks += 1  # no thread switch comes between these bytecodes
-
-    def _wait_for_core(self, outcome: Outcome[T]) -> T:
-        """Wait for a request that began in this thread and that the client's thread took over.
-
-        The request may have been sent, so if that thread has ended, its outcome is unknown.
-        """
-        if self.is_forked:
-            raise UsageError(FORKED)
-        self._waiting.add(outcome)
-        try:
-            if self._driver.loop.is_closed() and not outcome.done():
-                raise OutcomeUnknown("the client's thread has ended during this call")
-            return outcome.result()
-        finally:
-            self._waiting.discard(outcome)
-
-    def _run(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Run a coroutine function on the loop and wait for its result."""
-        outcome: Outcome[T] = Outcome()
-        return self._wait(outcome, partial(self._start_task, work), self._cancel_task, outcome)
-
-    def _wait(
-        self,
-        outcome: Outcome[T],
-        begin: Callable[[Any], None],
-        cancel: Callable[[Any], None],
-        argument: object,
-    ) -> T:
-        """Post ``begin(argument)`` and wait for ``outcome``; if interrupted, post ``cancel``."""
-        if self.is_forked:
-            raise UsageError(FORKED)
-        if self._has_replicas and (path := self._driver.interrupted_update()):
-            raise UsageError(  # the client's thread would wait for that update
-                f"a signal handler that has interrupted a call on {path} cannot wait for the "
-                "client; let it only set a flag, and use the client after the handler"
-            )
-        self._waiting.add(outcome)
-        try:
-            if self._is_over:
-                raise ClientClosed("this client is closed")
-            if self._thread is None:
-                raise UsageError("this client is not open; use `with`, or call its open()")
-            if self._thread.ident == threading.get_ident():
-                raise UsageError("the client's own thread cannot wait for it; use another thread")
-            self._post(begin, argument)
-            return outcome.result()
-        except BaseException:
-            if not outcome.done():
-                self._post(cancel, argument)
-            raise
-        finally:
-            self._waiting.discard(outcome)
-
-    def _post(self, call: Callable[[Any], None], argument: object) -> None:
-        if self._thread is not None and not self.is_forked:
-            self._thread.call_soon_threadsafe(partial(call, argument))
-
-    def _end_thread(self) -> None:
-        assert self._thread is not None
-        if next(self._end_calls):
-            return
-        self._is_over = True
-        self._thread.release()
-
-    # ---- in the loop's thread ------------------------------------------------------------------
-
-    def _start_task(self, work: Callable[[], Coroutine[Any, Any, T]], outcome: Outcome[T]) -> None:
-        assert self._thread is not None
-        if not self._is_over:
-            Task(self._thread, work(), outcome).step()
-
-    def _cancel_task(self, outcome: Outcome[Any]) -> None:
-        assert self._thread is not None
-        if outcome in self._thread.tasks:
-            self._thread.tasks[outcome].cancel()
-
-    def _on_end(self, thread: LoopThread) -> None:
-        """As the client's thread ends, close the sockets and fail the calls that still wait."""
-        if thread is self._thread:  # a lazy client may have started two
-            self._is_over = True
-            self._driver.end()
-            for outcome in self._waiting.copy():
-                if not outcome.done():
-                    outcome.set_exception(ClientClosed("this client is closed"))
+    Elsewhere the client's thread, being a greenlet, would stall whenever that OS thread is idle.
+    """
+    monkey = sys.modules.get("gevent.monkey")
+    is_patched = monkey is not None and monkey.is_module_patched("threading")
+    if is_patched and not sys.modules["gevent"].get_hub().main_hub:
+        raise UsageError(
+            "under gevent, the first call of a client must not come from a real thread, such as "
+            "one of its thread pool; use or open the client in an ordinary greenlet before"
+        )
 
 
 async def _as_coroutine(call: Callable[[], T]) -> T:

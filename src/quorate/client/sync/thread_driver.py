@@ -63,10 +63,13 @@ class ThreadDriver(Driver):
         self._recalled: list[Exchange] = []  # their calling threads may still be in poll()
         self._recalled_ms = self._no_lane_until_ms = 0
 
-    def begin_on(self, thread: LoopThread) -> None:
+    def begin_on(
+        self, thread: LoopThread, settings: SessionSettings, tls: ssl.SSLContext | None
+    ) -> None:
         """Start connecting, with ``thread`` as the event loop. Later calls do nothing."""
         if self._loop is None:
             self._thread = thread
+            self._configure(settings, tls)
             has_gil = getattr(sys, "_is_gil_enabled", lambda: True)()  # a lane's steps need it
             if (
                 has_gil

@@ -66,7 +66,11 @@ class Cache:
             encode_acl(acl)  # to refuse a bad one now
         self._client, self._engine, self._acl = client, engine, acl
         self._lock = lock_of(self._wire_path)
-        self._caching = Caching(path, root)
+        self._root = root
+        self._begin()
+
+    def _begin(self) -> None:
+        self._caching, self._generation = Caching(self.path, self._root), self._engine.generation
         weakref.finalize(self, self._caching.close).atexit = False  # exit handlers may read
 
     def get(self, *, timeout_ms: Duration | None = None) -> Znode | None:
@@ -201,10 +205,13 @@ class Cache:
     def close(self) -> None:
         """Drop the copy and refuse further calls, so that no write waits for this cache."""
         self._caching.close()
+        self._generation = self._engine.generation
         if (core := self._caching.core) is not None and core.reader and not core.reader.error:
             self._engine.leave(core.reader)
 
     def __enter__(self) -> Self:
+        if self._caching.is_closed and self._generation != self._engine.generation:
+            self._begin()  # the client was opened again
         self._caching.require_open()
         return self
 

@@ -44,8 +44,8 @@ if TYPE_CHECKING:
     from quorate.client.sync.client import Client
 
 T = TypeVar("T")
-Name: TypeAlias = tuple[int, str, type]
-"""The key of a replica that a client's unopened handles share: the pid, the path and the class."""
+Name: TypeAlias = tuple[int, int, str, type]
+"""The key of a replica that unopened handles share: pid, engine generation, path and class."""
 
 ANSWER_MS: Final = 2_000
 """How long opening a replica waits for the stored state before it returns without that state."""
@@ -100,7 +100,7 @@ class Replica(Generic[T]):
 
     @property
     def _name(self) -> Name:
-        return os.getpid(), self.path, self._cls
+        return os.getpid(), self._engine.generation, self.path, self._cls
 
     def _existing_core(self) -> ReplicaCore | None:
         return self._opened or self._shared.get(self._name)
