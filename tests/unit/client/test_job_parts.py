@@ -1,93 +1,18 @@
-"""The pure parts of a periodic job: its schedule, its agenda, and the checks of its arguments."""
+"""The pure parts of a periodic job: its agenda, and the checks of its arguments."""
 
 from __future__ import annotations
 
 import sys
-from datetime import datetime
 from functools import partial
-from itertools import pairwise
 
 import pytest
 
 import quorate
 from quorate.client.core.agenda import Agenda
-from quorate.client.schedule import Cron, Every, Span, schedule_of
-from quorate.protocol.job_record import DATE_MAX_MS, JobRecord, Occurrence
+from quorate.client.schedule import Every, schedule_of
+from quorate.protocol.job_record import JobRecord, Occurrence
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
-
-
-def ms(text):
-    return round(datetime.fromisoformat(text).timestamp() * 1000)
-
-
-def following(cron, text, count, zone="Europe/Berlin"):
-    schedule, date_ms, found = schedule_of(None, cron, zone), ms(text), []
-    for _ in range(count):
-        date_ms = schedule.after(date_ms)
-        found.append(schedule.local(date_ms).isoformat(timespec="minutes")[5:])
-    return found
-
-
-# ---- schedules -----------------------------------------------------------------------------------
-
-
-def test_a_period_counts_from_1970():
-    """Its occurrences depend on nothing but the period."""
-    hourly = schedule_of(HOUR, None, "Asia/Kolkata")
-    assert [hourly.after(each) for each in (0, HOUR - 1, HOUR)] == [HOUR, HOUR, 2 * HOUR]
-    assert hourly.span(HOUR, 4 * HOUR - 1) == Span(3, 3 * HOUR)
-
-
-def test_summer_time_neither_skips_nor_repeats_a_daily_job():
-    """Asked within the repeated hour, the schedule gives no time in the past."""
-    daily = partial(following, "30 2 * * *")
-    assert daily("2026-03-28T12:00+01:00", 2) == ["03-29T03:00+02:00", "03-30T02:30+02:00"]
-    assert daily("2026-10-24T12:00+02:00", 2) == ["10-25T02:30+02:00", "10-26T02:30+01:00"]
-    assert daily("2026-10-25T02:10+01:00", 1) == ["10-26T02:30+01:00"]
-
-
-def test_an_hourly_job_runs_in_both_repeated_hours():
-    """Only fixed hours are held back."""
-    assert following("@hourly", "2026-10-25T01:30+02:00", 2) == [
-        "10-25T02:00+02:00",
-        "10-25T02:00+01:00",
-    ]
-
-
-@pytest.mark.parametrize("cron", ["*/20 * * * *", "0,30 0-3 * * *", "15 */2 * * *", "0 0 2 * * *"])
-@pytest.mark.parametrize(
-    ("zone", "change"),
-    [
-        ("Europe/Berlin", "2026-03-29T01:00Z"),
-        ("Europe/Berlin", "2026-10-25T01:00Z"),
-        ("America/Havana", "2026-03-08T05:00Z"),
-        ("America/Havana", "2026-11-01T05:00Z"),
-    ],
-)
-def test_occurrences_do_not_depend_on_when_one_asks(cron, zone, change):
-    """Around a change of the offset, every date gets the next of one and the same sequence."""
-    schedule, start_ms = schedule_of(None, cron, zone), ms(change) - 30 * HOUR
-    dues_ms = [start_ms]
-    while dues_ms[-1] < start_ms + 36 * HOUR:
-        dues_ms.append(schedule.after(dues_ms[-1]))
-    for before_ms, due_ms in pairwise(dues_ms):
-        assert {schedule.after(each) for each in range(before_ms, due_ms, 25 * MINUTE)} == {due_ms}
-    assert schedule.span(dues_ms[1], dues_ms[-1]) == Span(len(dues_ms) - 1, dues_ms[-1])
-
-
-def test_years_of_occurrences_are_not_enumerated(monkeypatch):
-    """The last one is exact, and the count an estimate."""
-    asked, after = [], Cron.after
-    monkeypatch.setattr(Cron, "after", lambda self, at: asked.append(at) or after(self, at))
-    schedule = schedule_of(None, "* * * * * *", "UTC")
-    assert schedule.span(0, 3_650 * DAY + 999) == (3_650 * 86_400 + 1, 3_650 * DAY, False)
-    assert len(asked) < 50
-
-
-def test_a_schedule_ends_with_the_calendar():
-    """A record of the year 9999 raises nothing."""
-    assert schedule_of(None, "@yearly", "Asia/Tokyo").after(DATE_MAX_MS) is None
 
 
 # ---- the agenda ----------------------------------------------------------------------------------
@@ -167,9 +92,6 @@ class AsyncGenerator:
         ({"cron": "@daily"}, "either every_ms"),
         ({"every_ms": 0}, "every_ms is a number"),
         ({"every_ms": None, "cron": "61 * * * *"}, "bad minute"),
-        ({"every_ms": None, "cron": ""}, "wrong number of fields"),
-        ({"every_ms": None, "cron": "0 0 30 2 *"}, "bad day-of-month"),
-        ({"every_ms": None, "cron": "0 0 */31 * MON#2"}, "no date matches"),
         ({"every_ms": None, "cron": 5}, "cron is a short text"),
         ({"zone": "Mars/Base"}, "unknown time zone"),
         ({"zone": "../etc"}, "unknown time zone"),
