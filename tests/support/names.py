@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import random
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -16,6 +18,14 @@ from support.harness import PATIENCE, SOURCE, Cluster, environment, wait_until
 from support.ports import HOST, free_ports
 
 WEB = "web.services.quorate."
+
+
+def program(name: str) -> str:
+    """Its path; the test is skipped without it."""
+    import pytest  # benchmarks use this module without it
+
+    found = shutil.which(name, path=os.environ["PATH"] + ":/usr/sbin")
+    return found or pytest.skip(f"{name} is missing: make applications")
 
 
 def example(language: str) -> str:

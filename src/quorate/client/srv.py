@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import random
 import socket
 import threading
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 from typing import Any, Final
 
 from dns.exception import DNSException
+from dns.name import Name, root
 from dns.rdata import get_rdata_class
 from dns.rdataclass import IN
 from dns.rdatatype import AAAA, CNAME, NS, OPT, SOA, SRV, A
@@ -17,6 +20,8 @@ from dns.resolver import Resolver
 
 from quorate.client.core.host_selector import Endpoint
 
+_TARGETS_MAX: Final = 32
+"""Of more SRV records, each lookup takes so many at random."""
 _LOOKUP_SECONDS: Final = 3.0
 _REFRESH_SECONDS: Final = 0.1
 """How long a lookup waits if it has an older answer: a reconnect must beat the hang-up timeout."""
@@ -61,14 +66,31 @@ def _resolve(name: str, server: Endpoint | None) -> list[Any]:
     if server is not None:
         resolver.port, resolver.nameservers = server.port, [server.host]
     resolver.use_edns(0)
+    deadline = time.monotonic() + _LOOKUP_SECONDS
     answer = resolver.resolve(name, "SRV", lifetime=_LOOKUP_SECONDS)
-    glue = [each for each in answer.response.additional if each.rdtype in (A, AAAA)]
+    glue: dict[Name, list[str]] = {}
+    for each in answer.response.additional:
+        if each.rdtype in (A, AAAA):
+            glue.setdefault(each.name, []).extend(at.address for at in each)
+    records = [each for each in answer if each.target != root]  # the root means "no such service"
     found: list[Any] = []
-    for record in answer:
-        hosts = [at.address for each in glue if each.name == record.target for at in each]
+    for record in random.sample(records, min(len(records), _TARGETS_MAX)):
+        hosts = glue.get(record.target)
+        if not hosts and server is not None:  # the system's resolver may not know this zone
+            hosts = _addresses(resolver, record.target, deadline)
         for host in hosts or [record.target.to_text(omit_final_dot=True)]:
             with suppress(OSError, UnicodeError):  # the other nodes may do
                 found += socket.getaddrinfo(host, record.port, type=socket.SOCK_STREAM)
     if not found:
         raise OSError("no target of its SRV records has an address")
+    return found
+
+
+def _addresses(resolver: Resolver, name: Name, deadline: float) -> list[str]:
+    """Ask for a target whose addresses did not fit, or were left out by a resolver."""
+    found: list[str] = []
+    for kind in (A, AAAA):
+        with suppress(DNSException):
+            answer = resolver.resolve(name, kind, lifetime=deadline - time.monotonic())
+            found += [each.address for each in answer]
     return found

@@ -3,32 +3,41 @@
 A name is a path read backwards. The nodes stand at ``/zookeeper``, which is reserved.
 
 Invariants:
-    * a lookup changes nothing, and reads at most ``CHILDREN_MAX`` children for each label
+    * a lookup changes nothing, and reads a bounded number of children for each label
     * a name is denied only if no name exists below it (RFC 8020), and only by its owner
+    * what the zone remembers only saves work: each answer is read from the tree
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from collections.abc import Iterable, Mapping, Sequence
+from ipaddress import ip_address
 from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, SHARED, queue
 from quorate.service.server import CoordinationServer
-from quorate.tree.acl import READ
+from quorate.tree.acl import READ, Acl
 from quorate.tree.rights import LOOK_UP
 from quorate.tree.tree import Tree
-from quorate.tree.znode import is_public
+from quorate.tree.znode import Znode, is_public
 
 NODES: Final = b"zookeeper"
-CHILDREN_MAX: Final = 1_000
-MEMBERS_MAX: Final = 256
+ALIAS: Final = b"host"
+CHILDREN_MAX: Final = 20_000
+SEARCH_MAX: Final = 1_000
+"""Among so many children the first member is looked for, a leader, or a name with capitals."""
 NOTE_BYTES_MAX: Final = 1_024
 
 _HOST_NAME: Final = re.compile(r"(?:[a-z0-9_-]{1,63}\.)*(?![0-9]+$)[a-z0-9_-]{1,63}")
 _NOTE: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([^:]{1,253}?)\.?):([0-9]{1,5})")
+_USUAL_NOTE: Final = re.compile(rb"\.".join([rb"(0|[1-9][0-9]{0,2})"] * 4) + rb":([0-9]{1,5})")
+_ADDRESS_LABEL: Final = re.compile(rb"[0-9]{1,3}(?:-[0-9]{1,3}){3}|[0-9a-f]{32}")
+_MEMBER: Final = re.compile(MEMBER.encode() + rb"[0-9]{10,19}$")
+_HINT_BYTES_MAX: Final = 512
+_PARSE_COST: Final = 2
+"""Parsing a note takes as long as reading so many children."""
 
 
 class Elsewhere(Exception):
@@ -36,32 +45,43 @@ class Elsewhere(Exception):
 
 
 class Target(NamedTuple):
-    """Where a note points. ``port`` is 0 if it has none."""
+    """Where a note points.
 
-    host: IPv4Address | IPv6Address | str
+    Attributes:
+        host: as written, in lower case.
+        port: 0 if the note has none.
+        address: 4 or 16 bytes; empty for a host name.
+        label: the name of the address below its group, for SRV records; ``ALIAS`` for a host name.
+    """
+
+    host: str
     port: int
-
-    @property
-    def label(self) -> bytes:
-        """The name of an IP address below its group, for SRV records; empty for a host name."""
-        if isinstance(self.host, str):
-            return b""
-        text = str(self.host) if self.host.version == 4 else self.host.packed.hex()
-        return text.replace(".", "-").encode()
+    address: bytes = b""
+    label: bytes = ALIAS
 
 
 def target_of(note: bytes) -> Target | None:
     """Read ``host:port``, ``[IPv6]:port`` or an IP address; None if it cannot be dialled."""
+    if usual := _USUAL_NOTE.fullmatch(note):  # ``ip_address`` is slow for a large group
+        *parts, port = map(int, usual.groups())
+        if 0 < max(parts) <= 0xFF and port <= 0xFFFF:
+            text = note.partition(b":")[0]
+            return Target(text.decode(), port, bytes(parts), text.replace(b".", b"-"))
     host, port = note.decode("ascii", "replace").strip().lower(), 0
     if found := _NOTE.fullmatch(host):
         host, port = found[1] or found[2], int(found[3])
     if port > 0xFFFF or "%" in host:
         return None
+    if host == "localhost":
+        host = "127.0.0.1"
+    elif _HOST_NAME.fullmatch(host):
+        return Target(host, port) if port else None
     try:
-        address = ip_address("127.0.0.1" if host == "localhost" else host)
+        address = ip_address(host).packed
     except ValueError:
-        return Target(host, port) if port and _HOST_NAME.fullmatch(host) else None
-    return None if address.is_unspecified else Target(address, port)
+        return None
+    label = host.replace(".", "-") if len(address) == 4 else address.hex()
+    return Target(host, port, address, label.encode()) if any(address) else None
 
 
 def ready_notes(
@@ -89,6 +109,7 @@ class Found(NamedTuple):
 
     notes: list[bytes]
     group: Sequence[bytes]
+    is_alias: bool = False
 
 
 class Zone:
@@ -97,13 +118,17 @@ class Zone:
     Attributes:
         is_current: whether the node may answer at all.
         children_read: by all lookups; a measure of their work.
+        node_addresses: the IP addresses of the nodes' host names, as far as they are known.
     """
 
     def __init__(self, tree: Tree, *, shows_tree: bool) -> None:
         self.tree = tree
         self.is_current = False
         self.children_read = 0
+        self.node_addresses: dict[str, list[bytes]] = {}
         self._shows_tree = shows_tree
+        self._targets: dict[bytes, Target | None] = {}  # by note
+        self._hints: dict[bytes, bytes] = {}  # a member that had an address, by its name as a path
         self._nodes: dict[int, bytes] = {}
         self._leader = 0
 
@@ -113,16 +138,39 @@ class Zone:
         self._leader = leader
         self.is_current = is_ready
 
-    def find(self, labels: Sequence[bytes]) -> Found | None:
+    def node_hosts(self) -> list[str]:
+        """The host names in the nodes' notes."""
+        return [each.host for each in self.targets(self._nodes.values()) if not each.address]
+
+    def targets(self, notes: Iterable[bytes]) -> list[Target]:
+        """Where these notes point, without those that cannot be dialled."""
+        known = self._targets.get
+        return [target for note in notes if (target := known(note) or self._target(note))]
+
+    def find(self, labels: Sequence[bytes], *, needs_notes: bool = True) -> Found | None:
         """What a name stands for; None if it does not exist.
+
+        Args:
+            labels: of the name.
+            needs_notes: whether an address must have the notes of all members there, or only one.
 
         Raises:
             Elsewhere: it is another group's, or the tree is not shown.
         """
         if not labels:
             return Found([], ())
-        notes, depth = self._in_nodes(labels) if labels[0] == NODES else self._in_tree(labels)
-        group = labels[:depth]
+        path, depth = (b"", 0) if labels[0] == NODES else self._in_tree(labels)
+        if labels[0] == NODES:
+            notes, depth = self._in_nodes(labels)
+        elif depth == len(labels) - 1 and _ADDRESS_LABEL.fullmatch(labels[-1]):
+            notes = self._at_address(path, labels[-1], needs_notes)
+        else:
+            notes = list(self._notes(path).values())
+        if not notes and depth == len(labels) and _ADDRESS_LABEL.fullmatch(labels[-1]):
+            # A znode that is named like a member's address must not hide that SRV target.
+            notes = self._at_address(path.rpartition(b"/")[0], labels[-1], needs_notes)
+            depth -= bool(notes)
+        notes, group = list(dict.fromkeys(notes)), labels[:depth]
         match labels[depth:]:
             case []:
                 return Found(notes, group)
@@ -131,10 +179,38 @@ class Zone:
                 return Found([], group)
             case [b"_tcp" | b"_udp", service] if notes and service.startswith(b"_"):
                 return Found(notes, group)
-            case [label]:
-                notes = [note for note in notes if (at := target_of(note)) and at.label == label]
-                return Found(notes, group) if notes else None
+            case [label] if label == ALIAS or _ADDRESS_LABEL.fullmatch(label):
+                notes = [note for note in notes if self._label(note) == label]
+                return Found(notes, group, label == ALIAS) if notes else None
         return None
+
+    def _target(self, note: bytes) -> Target | None:
+        if note not in self._targets:
+            if len(self._targets) >= 2 * CHILDREN_MAX:
+                self._targets.clear()
+            self._targets[note] = target_of(note)
+            self.children_read += _PARSE_COST
+        return self._targets[note]
+
+    def _label(self, note: bytes) -> bytes:
+        return target.label if (target := self._target(note)) else b""
+
+    def _at_address(self, path: bytes, label: bytes, needs_all: bool) -> list[bytes]:
+        """The notes with this address. A hint spares the many lookups of SRV targets a search."""
+        hint = self._hints.get(path + b"/" + label)
+        if not needs_all and hint and hint in self.tree.znodes and self._is_listed(path):
+            notes = list(self._shown(path, [hint]).values())
+            if notes and self._label(notes[0]) == label:
+                return notes
+        shown = self._notes(path)
+        labels = list(map(self._label, shown.values()))
+        if len(self._hints) >= CHILDREN_MAX:
+            self._hints.clear()
+        if any(map(_is_member, shown)):  # a leader can be displaced and stay a child
+            for each, child in zip(labels, shown, strict=True):
+                if len(child) <= _HINT_BYTES_MAX:
+                    self._hints[path + b"/" + each] = child
+        return [note for each, note in zip(labels, shown.values(), strict=True) if each == label]
 
     def _in_nodes(self, labels: Sequence[bytes]) -> tuple[list[bytes], int]:
         ids = {b"node-%d" % node: node for node in self._nodes} | {b"leader": self._leader}
@@ -143,8 +219,8 @@ class Zone:
             return [note] if note else [], 2
         return list(self._nodes.values()), 1
 
-    def _in_tree(self, labels: Sequence[bytes]) -> tuple[list[bytes], int]:
-        """The notes of the deepest znode on the way, and how many labels lead to it."""
+    def _in_tree(self, labels: Sequence[bytes]) -> tuple[bytes, int]:
+        """The path of the deepest znode on the way, and how many labels lead to it."""
         if not self._shows_tree:
             raise Elsewhere("this node shows only the names of nodes (--dns-names)")
         path, depth = b"", 0
@@ -154,12 +230,12 @@ class Zone:
         if group is not None and group.trust.doubt:
             raise Elsewhere("this group cannot be sure of what it owns")
         if not self._is_granted(whole, LOOK_UP):  # not even its group may show
-            return [], depth
+            return b"", depth
         if group is not None and not group.owns(whole):
             raise Elsewhere(f"ask a node of group {group.shards.owner_of(whole)}")
         if group is not None and group.is_handed_over(whole):
             raise Elsewhere("the path is moving to another group")
-        return self._notes(path) if path else [], depth
+        return path, depth
 
     def _child(self, path: bytes, label: bytes) -> bytes:
         """The path of the child with this label, or nothing. Lower case wins."""
@@ -168,18 +244,29 @@ class Zone:
             return b""
         if wanted in self.tree.znodes and self._is_granted(wanted, LOOK_UP):
             return wanted
-        if len(self.tree.znodes[path or b"/"].children or ()) > CHILDREN_MAX:
+        if label == label.upper():  # no letters
             return b""
-        alike = (at for at in self._children(path or b"/") if len(at) == len(wanted))
-        return max((at for at in alike if at.lower() == wanted.lower()), default=b"")
+        if len(self.tree.znodes[path or b"/"].children or ()) > SEARCH_MAX:
+            return b""
+        alike = [at for at in self._children(path or b"/", SEARCH_MAX) if len(at) == len(wanted)]
+        alike = [at for at in alike if at.lower() == wanted.lower()]
+        return max(self._granted(path or b"/", alike), default=b"")
 
-    def _children(self, path: bytes) -> list[bytes]:
-        """The oldest children, if this node has all and everybody may list them."""
-        znode, group = self.tree.znodes[path], self.tree.state.group
-        if not is_public(znode) or (group and not group.sees_all(path, is_recursive=False)):
+    def _is_listed(self, path: bytes) -> bool:
+        """Whether this node has all children, and their parent's ACL lets everybody list them."""
+        group = self.tree.state.group
+        is_whole = group is None or group.sees_all(path, is_recursive=False)
+        return is_whole and is_public(self.tree.znodes[path])
+
+    def _children(self, path: bytes, count_max: int) -> list[bytes]:
+        """The oldest children, if they are listed."""
+        if not self._is_listed(path):
             return []
-        children = list(islice(znode.children or (), CHILDREN_MAX))
-        self.children_read += sum(1 + len(at) // 256 for at in children)  # names may be long
+        children = list(islice(self.tree.znodes[path].children or (), count_max))
+        self.children_read += len(children) + sum(map(len, children)) // 256  # names may be long
+        return children
+
+    def _granted(self, path: bytes, children: list[bytes]) -> list[bytes]:
         if self._is_granted(path, READ):
             return children
         return [at for at in children if self._is_granted(at, LOOK_UP)]
@@ -188,19 +275,41 @@ class Zone:
         """A query has no login, so only the grants to ``world:anyone`` count."""
         return self.tree.state.gate.public.permits(path, permission)
 
-    def _notes(self, path: bytes) -> list[bytes]:
-        """Those of the members, or else that of the leader."""
+    def _notes(self, path: bytes) -> dict[bytes, bytes]:
+        """By path, those of the members, oldest first, or else that of the leader."""
+        children = self._children(path, SEARCH_MAX) if path else []
+        if any(map(_is_member, children)):
+            if len(children) == SEARCH_MAX:
+                children = self._children(path, CHILDREN_MAX)
+            return self._shown(path, list(filter(_is_member, children)))
+        children = self._granted(path, children)
         # Recipes' names are short, and matching long ones would be slow.
-        names = {at[len(path) + 1 :][-200:].decode("latin-1"): at for at in self._children(path)}
-        places = queue(names, MEMBER)[:MEMBERS_MAX] or [
-            first
-            for first in queue(names, EXCLUSIVE, SHARED)[:1]
-            if first.label == EXCLUSIVE and first.count_max == 1
-        ]
-        # A dead leader's delay marker has no session, so nobody leads while it is first.
-        znodes = [self.tree.znodes[names[place.name]] for place in places]
-        notes = [z.data for z in znodes if z.ephemeral_owner in self.tree.sessions and is_public(z)]
-        return list(dict.fromkeys(note for note in notes if note and len(note) <= NOTE_BYTES_MAX))
+        names = {at[len(path) + 1 :][-200:].decode("latin-1"): at for at in children}
+        self.children_read += 3 * len(names)  # for the patterns
+        for first in queue(names, EXCLUSIVE, SHARED)[:1]:
+            if first.label == EXCLUSIVE and first.count_max == 1:
+                return self._shown(path, [names[first.name]])
+        return {}
+
+    def _shown(self, path: bytes, children: list[bytes]) -> dict[bytes, bytes]:
+        """By path, the notes of these children that everybody may read."""
+        shown: dict[bytes, bytes] = {}
+        stored, sessions = self.tree.state.znodes.get, self.tree.sessions
+        public: Acl | None = None  # members mostly share one
+        for child in self._granted(path, children):
+            znode = stored(child)
+            # A dead leader's delay marker has no session, so nobody leads while it is first.
+            if not isinstance(znode, Znode) or znode.ephemeral_owner not in sessions:
+                continue
+            if znode.acl is public or is_public(znode):
+                public = znode.acl
+                if znode.data and len(znode.data) <= NOTE_BYTES_MAX:
+                    shown[child] = znode.data
+        return shown
+
+
+def _is_member(path: bytes) -> bool:
+    return _MEMBER.search(path, len(path) - 29) is not None
 
 
 class RateLimit:

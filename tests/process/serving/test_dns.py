@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import shutil
 import socket
 import subprocess
 import time
@@ -28,6 +26,7 @@ from support.names import (
     example,
     malformed,
     member,
+    program,
     start_with_dns,
     texts,
     wait_for_ports,
@@ -38,11 +37,6 @@ pytestmark = pytest.mark.process
 
 NODES = "zookeeper.quorate"
 QUERY = dns.message.make_query(NODES, "A")
-
-
-def program(name):
-    found = shutil.which(name, path=os.environ["PATH"] + ":/usr/sbin")
-    return found or pytest.skip(f"{name} is missing: make applications")
 
 
 def dig(port, words):

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import socket
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import dns.message
 import pytest
@@ -12,15 +15,17 @@ from dns.rcode import Rcode
 
 from quorate.client.hosts import read_hosts
 from quorate.errors import SettingsError, UsageError
+from quorate.node.listeners import dns as listening
 from quorate.node.listeners.dns_messages import Responder
 from quorate.node.settings.sources import load_settings
-from quorate.protocol.zookeeper_client import create, delete, encode_acl, multi, set_acl
-from quorate.service.dns import CHILDREN_MAX, MEMBERS_MAX, RateLimit, Zone, node_note
+from quorate.protocol.zookeeper_client import create, delete, encode_acl, multi, set_acl, set_data
+from quorate.service.dns import RateLimit, Zone, node_note
 from support.harness import environment
 from support.names import WEB, malformed, texts
 from support.server_trio import Trio
 
 PRIVATE = encode_acl((31, "ip", "127.0.0.1"), (30, "world", "anyone"))
+PUBLIC = encode_acl((31, "world", "anyone"))
 NODES = {1: b"10.1.0.1:2181", 2: b"10.1.0.2:2182", 3: b""}
 FLAGS = {"id": "1", "data": "data", "dns_listen": "127.0.0.1:8053"}
 
@@ -74,15 +79,89 @@ def test_members_have_records(site):
     assert all(site.ask(glue.name, glue.rdtype).answer == [glue] for glue in reply.additional)
 
 
-def test_a_host_name_is_an_alias(site):
-    """Without IP addresses, A gives a CNAME that is not cached."""
+def test_an_alias_has_nothing_else(site):
+    """Host names have an alias of their own, since the group's name has SRV and TXT records."""
     site.join(b"db.example:5432")
-    assert str(site.ask().answer[0]) == f"{WEB} 0 IN CNAME db.example."
+    for kind in ("A", "AAAA", "CNAME", "SRV", "TXT", "ANY", "MX"):
+        assert [each.rdtype.name for each in site.ask(WEB, kind).answer] in ([], ["SRV"], ["TXT"])
+        (alias,) = site.ask(f"host.{WEB}", kind).answer
+        assert str(alias) == f"host.{WEB} 7 IN CNAME db.example."
+    assert site.ask(f"_pg._tcp.{WEB}").answer == []
+    site.join(b"10.0.0.1:1", b"other.example:1")
+    aliases = [site.ask(f"host.{WEB}", id=turn).answer[0] for turn in (0, 1)]
+    assert texts(aliases) == ["db.example.", "other.example."]
+    assert aliases[0].ttl == 1
+    assert site.ask("host.services.quorate").rcode() == Rcode.NXDOMAIN
+
+
+def test_nodes_with_host_names_have_addresses(site, monkeypatch):
+    """The node looks them up, keeps them while that fails, and forgets a node that has left."""
+    reached = {1: ("", "one.example:2181")}
+    monkeypatch.setattr(listening, "_POLL_SECONDS", 0)
+    monkeypatch.setattr(listening, "_RESOLVE_SECONDS", 0)
+
+    async def story():
+        addresses = []
+
+        async def getaddrinfo(host, *_, **__):
+            assert host == "one.example"
+            if not addresses:
+                raise socket.gaierror
+            return [(0, 0, 0, "", (each, 0)) for each in addresses]
+
+        async def code_with(*given):
+            addresses[:] = given
+            for _ in range(10):
+                await asyncio.sleep(0)
+            return site.ask("zookeeper.quorate").rcode()
+
+        asyncio.get_running_loop().getaddrinfo = getaddrinfo
+        settings = SimpleNamespace(
+            dns_names="all", dns_zone="quorate", dns_ttl_ms=0, dns_rate_max=1
+        )
+        listener = listening.DnsListener(settings, site.client[0], lambda: reached, lambda: "")
+        site.responder = listener._responder
+        site.join(b"member.example:80")
+        listener.start()
+        assert await code_with() == Rcode.SERVFAIL
+        assert await code_with("10.1.0.1") == await code_with("10.1.0.9", "::9") == Rcode.NOERROR
+        await code_with()
+        assert site.records("zookeeper.quorate") == ["10.1.0.9"]
+        assert site.records("node-1.zookeeper.quorate", "AAAA") == ["::9"]
+        assert site.records("zookeeper.quorate", "SRV") == ["1 1 2181 one.example."]
+        reached.clear()
+        await code_with()
+        assert not listener._lookups
+        assert site.records("quorate", "NS") == ["zookeeper.quorate."]
+        listener.close()
+
+    asyncio.run(story())
+
+
+def test_the_target_of_a_record_follows_the_tree(site):
+    """What earlier lookups found counts only while it holds; a znode of that name hides nothing."""
+    target, first = f"10-0-0-7.{WEB}", b"/services/web/a__member__0000000000"
+    site.join(b"10.0.0.7:80")
+    for change, undo in (
+        (set_data(first, b"10.0.0.8:80"), set_data(first, b"10.0.0.7:80")),
+        (set_acl(first, PRIVATE), set_acl(first, PUBLIC)),
+        (set_acl(b"/services/web", PRIVATE), set_acl(b"/services/web", PUBLIC)),
+        (delete(first), create(b"/services/web/b__member__", b"10.0.0.7:81", 3)),
+    ):
+        assert site.records(target) == ["10.0.0.7"]
+        site.do(change)
+        assert site.ask(target).rcode() == Rcode.NXDOMAIN
+        site.do(undo)
+    site.do(create(b"/services/web/10-0-0-7"))
+    assert site.records(target) == ["10.0.0.7"]
+    site.join(b"10.0.0.7:82")
+    assert site.records(target, "SRV") == [f"1 1 81 {target}", f"1 1 82 {target}"]
 
 
 def test_other_notes_are_only_text(site):
     """Garbage, large process ids and addresses that nobody can dial give only TXT."""
     notes = [b"box:123456", b"box:70000", b"\xff\0:80", b"a..b:80", b"0.0.0.0:80", b"1.2.3.999:80"]
+    notes += [b"1.2.3.04:80", b"1.2.3.4:70000"]
     notes += [b"fe80::1%eth0", b"x" * 64 + b":80", b"a." * 127 + b"a:80", b'"' * 1024]
     site.join(*notes, b"", None, b"x" * 1025)
     assert site.records() == site.records(WEB, "AAAA") == site.records(WEB, "SRV") == []
@@ -149,18 +228,38 @@ def test_only_what_world_may_read(site):
     assert closed.records("leader.zookeeper.quorate") == ["10.1.0.2"]
 
 
-def test_large_answers_are_bounded(site):
+def test_large_answers_are_bounded(site, monkeypatch):
     """UDP is truncated to the size asked for, TCP is not, and a huge folder costs bounded work."""
-    site.join(*(b"10.0.%d.%d:80" % divmod(number, 250) for number in range(2 * CHILDREN_MAX)))
+    site.join(*(b"10.0.%d.%d:80" % divmod(number, 250) for number in range(600)))
     for payload, size in ((None, 512), (1, 512), (1232, 1232), (60000, 4096)):
         reply = site.ask(WEB, "SRV", payload=payload)
         assert reply.flags & TC
+        assert texts(reply.answer)[0] == f"1 1 80 10-0-0-0.{WEB}"
         assert reply.edns == (0 if payload else -1)
         assert size - 60 < len(site.last.wire) <= size
-    assert site.zone.children_read == 4 * CHILDREN_MAX
     reply = site.ask(WEB, "SRV", True)
-    assert (len(reply.answer), reply.flags & TC) == (MEMBERS_MAX, 0)
-    assert site.last.cost > 50
+    assert (len(reply.answer), len(reply.additional), reply.flags & TC) == (600, 600, 0)
+    assert reply.answer[0].ttl == 7
+    assert site.last.cost > 20
+    monkeypatch.setattr("quorate.service.dns.SEARCH_MAX", 10)
+    monkeypatch.setattr("quorate.service.dns.CHILDREN_MAX", 100)
+    assert len(site.records(WEB, "SRV", True)) == 100
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["A", "SRV", "TXT"])
+def test_every_member_of_a_large_group_is_reached(site, kind):
+    """Each of two askers that take turns sees all, in parts that no cache keeps for long."""
+    site.join(*(b"10.0.%d.%d:80" % divmod(number, 250) for number in range(4_200)))
+    seen = set()
+    for _ in range({"A": 3, "TXT": 4, "SRV": 8}[kind]):
+        site.responder.reply(dns.message.make_query(WEB, kind).to_wire(), is_tcp=True)
+        reply = site.ask(WEB, kind, True)
+        assert (reply.flags & TC, reply.answer[0].ttl) == (0, 1)
+        seen.update(texts(reply.answer))
+    assert len(seen) == 4_200
+    assert site.records(f"10-0-0-0.{WEB}") == ["10.0.0.0"]
+    assert (site.records(f"10-0-16-199.{WEB}"), site.last.cost) == (["10.0.16.199"], 1)
 
 
 def test_missing_glue_is_no_truncation(site):
@@ -177,6 +276,9 @@ def test_what_is_not_served(site):
     assert site.ask(use_edns=1).rcode() == Rcode.BADVERS
     assert site.ask("quorate", "AXFR", True).rcode() == Rcode.NOTIMP
     assert not site.responder.reply(site.last.wire, is_tcp=False).wire
+    cut = dns.message.make_query(WEB, "A", use_edns=0).to_wire()[:-1]
+    reply = dns.message.from_wire(site.responder.reply(cut, is_tcp=False).wire)
+    assert (reply.rcode(), reply.edns) == (Rcode.FORMERR, 0)
 
 
 def test_a_node_that_is_not_ready_fails(site):

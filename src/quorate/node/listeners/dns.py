@@ -11,6 +11,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from ipaddress import ip_address
 from typing import Final
 
 from quorate import events
@@ -24,6 +25,7 @@ CONNECTIONS_MAX: Final = 64
 CONNECTIONS_PER_ADDRESS_MAX: Final = 16
 IDLE_SECONDS: Final = 10.0
 _POLL_SECONDS: Final = 0.1
+_RESOLVE_SECONDS: Final = 2.0
 _IP_PKTINFO: Final = 26 if sys.platform == "darwin" else 8  # in ``socket`` from Python 3.12
 
 
@@ -53,6 +55,7 @@ class DnsListener:
         self._sockets: list[socket.socket] = []
         self._connections: dict[asyncio.Task[None], str] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._lookups: dict[str, asyncio.Task[None]] = {}  # by a node's host name
 
     def connect(self) -> asyncio.Protocol:
         """The protocol of a TCP connection."""
@@ -88,7 +91,7 @@ class DnsListener:
         while self._sockets:
             with self._sockets.pop() as sock:
                 self._loop.remove_reader(sock.fileno())
-        for task in self._connections:
+        for task in (*self._connections, *self._lookups.values()):
             task.cancel()
 
     def _now_ms(self) -> int:
@@ -97,7 +100,23 @@ class DnsListener:
     def _observe(self) -> None:
         notes = ready_notes(self._server, self._reached())
         self._zone.observe(notes, self._server.replica.leadership.leader, not self._why_not_ready())
+        for host in self._zone.node_hosts():
+            if host not in self._lookups:
+                self._lookups[host] = self._loop.create_task(self._resolve(host))
         self._timer = self._loop.call_later(_POLL_SECONDS, self._observe)
+
+    async def _resolve(self, host: str) -> None:
+        """Follow the addresses of a node's host name: a name with SRV records cannot be an alias.
+
+        Members' notes are never resolved, or any client could make the node send queries.
+        """
+        while host in self._zone.node_hosts():
+            with suppress(OSError, ValueError):  # the last addresses stay
+                found = await self._loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+                self._zone.node_addresses[host] = [ip_address(at[4][0]).packed for at in found]
+            await asyncio.sleep(_RESOLVE_SECONDS)
+        self._zone.node_addresses.pop(host, None)
+        del self._lookups[host]
 
     def _answer(self, packet: bytes, source: str, limit: RateLimit) -> bytes:
         try:

@@ -1,32 +1,64 @@
 """Turns a DNS query into its reply, with dnspython and without I/O.
 
-Follows RFC 1035, 2308 (negative answers), 2782 (SRV), 6891 (EDNS) and 8482 (ANY).
+Follows RFC 1034, 1035, 2181, 2308 (negative answers), 2782 (SRV), 6891 (EDNS) and 8482 (ANY).
+Records are packed here: dnspython's objects for a thousand members would stall the node.
+
+Invariants:
+    * a name has either a CNAME, whatever the type asked for, or other records
+    * a reply over TCP is never truncated; if the records exceed it, it has a part that changes
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from struct import Struct
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
-from dns import edns, flags, message, opcode, rdata, rrset
-from dns.exception import DNSException, TooBig
-from dns.name import Name, NameTooLong, from_text
+from dns import edns, flags, message, opcode
+from dns.exception import DNSException
+from dns.name import Name, from_text
 from dns.rcode import Rcode
 from dns.rdataclass import IN
 from dns.rdatatype import RdataType as Type
 from dns.renderer import ADDITIONAL, ANSWER, AUTHORITY, Renderer
 
-from quorate.service.dns import NODES, Elsewhere, Found, Zone, target_of
+from quorate.service.dns import NODES, Elsewhere, Found, Target, Zone
 
 QUERY_BYTES_MAX: Final = 1_232
 UDP_BYTES_MAX: Final = 4_096
-_OPT_BYTES: Final = 11
-_HEADER: Final = Struct(">6H")
-_ECHOED: Final = 0x7800 | flags.RD | flags.CD  # with the opcode
+TCP_BYTES_MAX: Final = 64_000
+"""Less than TCP carries, since a resolver adds aliases and options of its own."""
+PART_TTL_SECONDS_MAX: Final = 1
+"""For an answer that leaves members out: a cache would keep them from all its clients."""
 
-_Record: TypeAlias = tuple[int, Name, Type, tuple[Any, ...]]
-"""Section, owner, type and fields. Only those that fit become dnspython's objects."""
+_OPT_BYTES: Final = 11
+_NAME_BYTES_MAX: Final = 255
+_HEADER: Final = Struct(">6H")
+_RECORD: Final = Struct(">HHIH")
+_SRV: Final = Struct(">3H")
+_SOA: Final = Struct(">5I")
+_ASKED: Final = b"\xc0\x0c"  # a pointer to the question's name
+_ECHOED: Final = 0x7800 | flags.RD | flags.CD  # with the opcode
+_GOLDEN: Final = 0x9E3779B9
+"""2**32 over the golden ratio. Its multiples spread evenly, also for one of several askers."""
+
+
+class _Records(NamedTuple):
+    """The data of the records of one type at the name asked for.
+
+    Attributes:
+        glue: by the data of a record, the name that it points to, and its address.
+        is_part: whether other members would have done as well.
+    """
+
+    kind: Type
+    data: list[bytes]
+    glue: dict[bytes, tuple[bytes, bytes]] | None = None
+    is_part: bool = False
+
+
+class _Unanswerable(Exception):
+    """The name has records that this node cannot give; the message says why."""
 
 
 class Reply(NamedTuple):
@@ -43,7 +75,9 @@ class Responder:
     def __init__(self, zone: Zone, origin: str, ttl_seconds: int) -> None:
         self._zone = zone
         self._origin = from_text(origin)
+        self._origin_wire = self._origin.to_digestable()
         self._ttl_seconds = ttl_seconds
+        self._turn = 0
 
     def reply(self, packet: bytes, *, is_tcp: bool) -> Reply:
         """Answer any bytes. A reply gets none, or two servers could keep each other busy."""
@@ -58,104 +92,176 @@ class Responder:
             query = None
         if query is None:
             code = Rcode.NOTIMP if opcode.from_flags(bits) else Rcode.FORMERR
-            return Reply(_HEADER.pack(number, bits | code, 0, 0, 0, 0), code.name.lower())
+            out = Renderer(number, bits | code)
+            # Without an OPT, the resolver would conclude that this node knows no EDNS.
+            if others[-1] and b"\0\0\x29" in packet[_HEADER.size :]:
+                out.add_edns(0, 0, QUERY_BYTES_MAX)
+            out.write_header()
+            return Reply(out.get_wire(), code.name.lower())
         read_before, options = self._zone.children_read, list[edns.Option]()
         try:
             code, records = self._answer(query)
         except Elsewhere as reason:
-            code, records = Rcode.REFUSED, []
+            code, records = Rcode.REFUSED, None
             options.append(edns.EDEOption(edns.EDECode.NOT_AUTHORITATIVE, str(reason)))
-        size = 0xFFFF if is_tcp else min(max(query.payload, 512), UDP_BYTES_MAX)
-        bits |= code & 0xF | (flags.AA if records else 0)
-        out = Renderer(number, bits, size - _OPT_BYTES * (query.edns >= 0))
+        except _Unanswerable as reason:
+            code, records = Rcode.SERVFAIL, None
+            options.append(edns.EDEOption(edns.EDECode.OTHER, str(reason)))
+        size = TCP_BYTES_MAX if is_tcp else min(max(query.payload, 512), UDP_BYTES_MAX)
+        out = Renderer(number, bits | code & 0xF | (flags.AA if records else 0), size)
         asked = query.question[0]
         out.add_question(asked.name, asked.rdtype, asked.rdclass)
-        self._render(out, records)
+        if records:
+            room = size - _OPT_BYTES * (query.edns >= 0) - out.output.tell()
+            self._render(out, asked.name, records, room, is_tcp)
         if query.edns >= 0:
-            out.max_size = size
             out.add_edns(0, code >> 4 << 24 | query.ednsflags & flags.DO, QUERY_BYTES_MAX, options)
         out.write_header()
         wire, read = out.get_wire(), self._zone.children_read - read_before
         result = "truncated" if out.flags & flags.TC else code.name.lower()
-        return Reply(wire, result, 1 + len(wire) // 256 + read // 32)
+        # Bytes over UDP cost more, because their address may be forged.
+        return Reply(wire, result, 1 + len(wire) // (2_048 if is_tcp else 256) + read // 128)
 
-    def _render(self, out: Renderer, records: Iterable[_Record]) -> None:
-        for section, owner, kind, fields in records:
-            # A cached alias would hide the name's SRV and TXT records.
-            ttl = 0 if kind == Type.CNAME else self._ttl_seconds
-            data = rdata.get_rdata_class(IN, kind)(IN, kind, *fields)
-            try:
-                out.add_rrset(section, rrset.from_rdata(owner, ttl, data), want_shuffle=False)
-            except TooBig:
-                out.flags |= 0 if section == ADDITIONAL else flags.TC
-                return
-
-    def _answer(self, query: message.Message) -> tuple[Rcode, list[_Record]]:
+    def _answer(self, query: message.Message) -> tuple[Rcode, _Records | None]:
+        """Records without data stand for a negative answer, and None for no answer."""
         name, kind = query.question[0].name, query.question[0].rdtype
         if query.edns > 0:
-            return Rcode.BADVERS, []
+            return Rcode.BADVERS, None
         if query.opcode() != opcode.QUERY or kind in (Type.AXFR, Type.IXFR):
-            return Rcode.NOTIMP, []
+            return Rcode.NOTIMP, None
         if query.question[0].rdclass != IN or not name.is_subdomain(self._origin):
             raise Elsewhere(f"this node answers only for {self._origin}")
         if not self._zone.is_current:
-            return Rcode.SERVFAIL, []
+            return Rcode.SERVFAIL, None
         labels = name.relativize(self._origin).canonicalize().labels[::-1]
-        if not labels and kind in (Type.SOA, Type.ANY):
-            return Rcode.NOERROR, [self._soa(ANSWER)]
-        found = self._zone.find((NODES,) if not labels and kind == Type.NS else labels)
+        if not labels:
+            return Rcode.NOERROR, self._at_apex(kind)
+        found = self._zone.find(labels, needs_notes=kind in (Type.SRV, Type.TXT, Type.ANY))
         if found is None:
-            return Rcode.NXDOMAIN, [self._soa(AUTHORITY)]
-        records: list[_Record] = []
-        if kind in (Type.A, Type.AAAA):
-            records = _addresses(name, kind, found.notes, query.id)
-        elif kind in (Type.TXT, Type.ANY):
-            texts = (
-                [note[at : at + 255] for at in range(0, len(note), 255)] for note in found.notes
-            )
-            records = [(ANSWER, name, Type.TXT, (text,)) for text in texts]
-        elif kind == Type.SRV or (kind == Type.NS and not labels):
-            try:
-                records = self._servers(name, kind, found)
-            except NameTooLong:
-                return Rcode.SERVFAIL, []
-        return Rcode.NOERROR, records or [self._soa(AUTHORITY)]
+            return Rcode.NXDOMAIN, _Records(kind, [])
+        return Rcode.NOERROR, self._records(found, kind, query.id)
 
-    def _servers(self, name: Name, kind: Type, found: Found) -> list[_Record]:
+    def _at_apex(self, kind: Type) -> _Records:
+        if kind in (Type.SOA, Type.ANY):
+            return _Records(Type.SOA, [self._soa(_ASKED)])
+        if kind != Type.NS or not (nodes := self._zone.find((NODES,))):
+            return _Records(kind, [])
+        records = self._servers(kind, nodes)
+        # A zone always has an NS, even if no node has a client address.
+        return records if records.data else _Records(kind, [_wire([NODES]) + _ASKED])
+
+    def _records(self, found: Found, kind: Type, turn: int) -> _Records:
+        if found.is_alias:
+            hosts = list(dict.fromkeys(each.host for each in self._zone.targets(found.notes)))
+            host = _host_wire(hosts[turn % len(hosts)])
+            return _Records(Type.CNAME, [host], is_part=len(hosts) > 1)
+        if kind in (Type.A, Type.AAAA):
+            targets, size = self._zone.targets(found.notes), 4 if kind == Type.A else 16
+            addresses = [each.address for each in targets]
+            if found.group[0] == NODES:
+                addresses += self._resolved(targets)
+            return _Records(kind, list(dict.fromkeys(at for at in addresses if len(at) == size)))
+        if kind in (Type.TXT, Type.ANY):
+            return _Records(Type.TXT, list(map(_strings, found.notes)))
+        return self._servers(kind, found) if kind == Type.SRV else _Records(kind, [])
+
+    def _resolved(self, nodes: list[Target]) -> list[bytes]:
+        """The addresses of those nodes that have host names."""
+        found = [at for each in nodes for at in self._zone.node_addresses.get(each.host, ())]
+        if nodes and not found and not any(each.address for each in nodes):
+            raise _Unanswerable("this node has not found the addresses of the nodes' host names")
+        return found
+
+    def _servers(self, kind: Type, found: Found) -> _Records:
         """Oldest first, so that those who use a truncated answer keep the same servers."""
-        answers: dict[object, _Record] = {}
-        glue: dict[object, _Record] = {}
-        for target in filter(None, map(target_of, found.notes)):
-            host, port = target
+        group = _wire(found.group[::-1]) + self._origin_wire
+        data: list[bytes] = []
+        glue: dict[bytes, tuple[bytes, bytes]] = {}
+        for host, port, address, label in self._zone.targets(found.notes):
             if not port:
                 continue
-            if isinstance(host, str):
-                server = from_text(host)
-            else:
-                server = self._name((*found.group, target.label))
-                family = Type.A if host.version == 4 else Type.AAAA
-                glue[host] = (ADDITIONAL, server, family, (str(host),))
-            if kind == Type.SRV:
-                answers[target] = (ANSWER, name, kind, (1, 1, port, server))
-            else:
-                answers[host] = (ANSWER, name, kind, (server,))
-        return [*answers.values(), *glue.values()]
+            server = b"%c%b%b" % (len(label), label, group) if address else _host_wire(host)
+            if len(server) > _NAME_BYTES_MAX:
+                raise _Unanswerable("the names of the members would be too long")
+            data.append(_SRV.pack(1, 1, port) + server if kind == Type.SRV else server)
+            if address:
+                glue[data[-1]] = server, address
+        return _Records(kind, list(dict.fromkeys(data)), glue)
 
-    def _soa(self, section: int) -> _Record:
-        names = self._name((NODES,)), self._name((b"hostmaster",))
-        numbers = self._zone.tree.zxid & 0xFFFFFFFF, 3600, 600, 86400, self._ttl_seconds
-        return section, self._origin, Type.SOA, (*names, *numbers)
+    def _soa(self, origin: bytes) -> bytes:
+        numbers = _SOA.pack(self._zone.tree.zxid & 0xFFFFFFFF, 3600, 600, 86400, self._ttl_seconds)
+        return _wire([NODES]) + origin + _wire([b"hostmaster"]) + origin + numbers
 
-    def _name(self, labels: Sequence[bytes]) -> Name:
-        return Name((*labels[::-1], *self._origin.labels))
+    def _render(
+        self, out: Renderer, name: Name, records: _Records, room: int, is_tcp: bool
+    ) -> None:
+        """Write what fits into ``room`` bytes."""
+        kind, data, glue, is_part = records
+        asked, ttl = name.to_digestable(), self._ttl_seconds
+        if not data:
+            origin = _shortened(self._origin_wire, asked)
+            _write(out, AUTHORITY, [_record(origin, Type.SOA, ttl, self._soa(origin))])
+            return
+        each_bytes = len(_ASKED) + _RECORD.size
+        if is_tcp and _count_within(room, data, each_bytes) < len(data):
+            self._turn = self._turn + _GOLDEN & 0xFFFFFFFF
+            data, is_part = _rotated(data, self._turn * len(data) >> 32), True
+            del data[_count_within(room, data, each_bytes) :]
+        if kind in (Type.A, Type.AAAA):  # most programs take the first
+            data = _rotated(data, out.id)
+        if (count := _count_within(room, data, each_bytes)) < len(data):
+            out.flags |= flags.TC
+        answer_ttl = min(ttl, PART_TTL_SECONDS_MAX) if is_part else ttl
+        room -= _write(out, ANSWER, [_record(_ASKED, kind, answer_ttl, at) for at in data[:count]])
+        if not glue or count < len(data):
+            return
+        for server, address in dict.fromkeys(glue[each] for each in data if each in glue):
+            family = Type.A if len(address) == 4 else Type.AAAA
+            record = _record(_shortened(server, asked), family, ttl, address)
+            if len(record) > room:
+                return
+            room -= _write(out, ADDITIONAL, [record])
 
 
-def _addresses(name: Name, kind: Type, notes: list[bytes], turn: int) -> list[_Record]:
-    """Rotated, since most programs take the first. If all are host names, an alias for one."""
-    hosts = list(dict.fromkeys(target.host for target in map(target_of, notes) if target))
-    addresses = [host for host in hosts if not isinstance(host, str)]
-    if hosts and not addresses:
-        return [(ANSWER, name, Type.CNAME, (from_text(str(hosts[turn % len(hosts)])),))]
-    texts = [str(each) for each in addresses if (each.version == 4) == (kind == Type.A)]
-    turn %= len(texts) or 1
-    return [(ANSWER, name, kind, (text,)) for text in texts[turn:] + texts[:turn]]
+def _record(owner: bytes, kind: Type, ttl_seconds: int, data: bytes) -> bytes:
+    return owner + _RECORD.pack(kind, IN, ttl_seconds, len(data)) + data
+
+
+def _write(out: Renderer, section: int, records: list[bytes]) -> int:
+    """Return the number of bytes."""
+    out.counts[section] += len(records)
+    return out.output.write(b"".join(records))
+
+
+def _count_within(room: int, data: list[bytes], each_bytes: int) -> int:
+    for count, each in enumerate(data):
+        room -= each_bytes + len(each)
+        if room < 0:
+            return count
+    return len(data)
+
+
+def _rotated(data: list[bytes], turn: int) -> list[bytes]:
+    turn %= len(data)
+    return data[turn:] + data[:turn]
+
+
+def _wire(parts: Sequence[bytes]) -> bytes:
+    """Labels or strings, each after its length."""
+    return b"".join(b"%c%b" % (len(part), part) for part in parts)
+
+
+def _host_wire(host: str) -> bytes:
+    return _wire([*host.encode().split(b"."), b""])
+
+
+def _strings(note: bytes) -> bytes:
+    return _wire([note[at : at + 255] for at in range(0, len(note), 255)])
+
+
+def _shortened(name: bytes, asked: bytes) -> bytes:
+    """A name in the zone, with a pointer for the end that it shares with the question's."""
+    at = 0
+    while not asked.endswith(name[at:]):
+        at += 1 + name[at]
+    return name[:at] + (0xC000 | _HEADER.size + len(asked) - len(name) + at).to_bytes(2)
