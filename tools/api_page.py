@@ -149,10 +149,16 @@ PARTS = {
 
 HEAD = """# Python API
 
-What programs import from `quorate`. Times are in milliseconds, as the names of the arguments say.
+What programs import from `quorate`. Times are in milliseconds, as the names of the arguments say,
+and an argument for a duration also takes a `datetime.timedelta`.
 These pages are generated from the docstrings by `python tools/api_page.py`. In the repository they
 have a summary of each name; the site (`make docs`) adds types, arguments and errors.
 """
+
+DURATION = (
+    "An argument whose name ends in `_ms` is a `Duration`: a number of milliseconds, or a "
+    "`datetime.timedelta`, which is rounded up to whole milliseconds."
+)
 
 _GROUP = re.compile(r"([\w.]+)\{(.*?)\}")
 _PREFIXES = {griffe.ParameterKind.var_positional: "*", griffe.ParameterKind.var_keyword: "**"}
@@ -161,6 +167,12 @@ _PREFIXES = {griffe.ParameterKind.var_positional: "*", griffe.ParameterKind.var_
 def names(listed: str) -> list[str]:
     """The names of a section, without braces."""
     return _GROUP.sub(lambda at: " ".join(at[1] + name for name in at[2].split()), listed).split()
+
+
+def entries() -> list[_Entry]:
+    """All documented names."""
+    sections = [listed for part in PARTS.values() for listed in part.sections.values()]
+    return [_Entry(name) for listed in sections for name in names(listed)]
 
 
 def pages(*, for_site: bool = False) -> dict[str, str]:
@@ -172,6 +184,8 @@ def pages(*, for_site: bool = False) -> dict[str, str]:
             blocks.append(f"## {title}")
             for name in names(listed):
                 entry = _Entry(name)
+                if DURATION not in blocks and entry.takes_durations():
+                    blocks.insert(2, DURATION)
                 blocks += entry.instruction() if for_site else entry.summary()
                 links.append(f"[`{entry.found.name}`]({file}#{anchor(entry.heading)})")
         written[file] = page(*blocks)
@@ -209,6 +223,16 @@ class _Entry:
             if (name == "__call__" or not name.startswith("_"))
             and (member.docstring or ((name.isupper() or is_tuple) and name not in described))
         }
+
+    def functions(self) -> list[Any]:
+        """What users call: the function, or the methods and perhaps the constructor."""
+        found = [self.found, *self.members().values()]
+        if self.is_constructed and "__init__" in self.found.all_members:
+            found.append(self.found.all_members["__init__"])
+        return [each for each in found if each.is_function]
+
+    def takes_durations(self) -> bool:
+        return any(it.name.endswith("_ms") for each in self.functions() for it in each.parameters)
 
     def attributes(self) -> dict[str, str]:
         """What the section ``Attributes`` of the docstring says, by name."""
@@ -269,13 +293,14 @@ def _summary(found: Any) -> str:
 def _call(name: str, function: Any) -> str:
     """The signature without types."""
     shown: list[str] = []
-    for parameter in function.parameters:
+    is_bound = function.parent.is_class and "staticmethod" not in function.labels
+    for parameter in list(function.parameters)[1 if is_bound else 0 :]:
         is_first_keyword = not any(word.startswith("*") for word in shown)
         if parameter.kind is griffe.ParameterKind.keyword_only and is_first_keyword:
             shown.append("*")
         if parameter.kind in _PREFIXES:
             shown.append(_PREFIXES[parameter.kind] + parameter.name)
-        elif parameter.name not in ("self", "cls"):
+        else:
             default = "" if parameter.default is None else f"={parameter.default}"
             shown.append(parameter.name + default)
     return f"{'async ' if 'async' in function.labels else ''}{name}({', '.join(shown)})"

@@ -35,6 +35,7 @@ Invariant: no error of this tree is ever swallowed; the node answers, closes a c
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 
@@ -121,13 +122,16 @@ class NotYet(DidNotHappen):
     """Raised by a command to make its caller wait. It is tried again after every change.
 
     Args:
-        retry_ms: also try again after this long.
+        retry_ms: also try again after this long; a ``timedelta`` needs feature level 3.
     """
 
     retry_ms: int | None = None
+    _took_timedelta = False
 
-    def __init__(self, *args: object, retry_ms: float | None = None) -> None:
+    def __init__(self, *args: object, retry_ms: float | timedelta | None = None) -> None:
         super().__init__(*args)
+        if isinstance(retry_ms, timedelta):
+            retry_ms, self._took_timedelta = retry_ms / timedelta(milliseconds=1), True
         if retry_ms is not None:
             self.retry_ms = max(1, -int(-retry_ms // 1))
 

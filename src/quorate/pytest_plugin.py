@@ -18,6 +18,7 @@ import shlex
 import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -215,11 +216,11 @@ class QuorateCluster:
         *,
         seeds: int = SEEDS,
         first_seed: int = 0,
-        duration: str = "10s",
+        duration: str | timedelta = "10s",
         nodes: int = 0,
         clients: int = 4,
         faults: str = "all",
-        shrink_time: str = SHRINK_TIME,
+        shrink_time: str | timedelta = SHRINK_TIME,
         **test: Any,
     ) -> list[Outcome]:
         """Try seeds; the test fails at the first in which a property does not hold.
@@ -333,9 +334,11 @@ def _usage_errors_are_short() -> Iterator[None]:
         pytest.fail(f"quorate_cluster: {wrong}", pytrace=False)
 
 
-def _duration_us(name: str, text: str) -> int:
+def _duration_us(name: str, text: str | timedelta) -> int:
     from quorate.lab.simulation.units import parse_duration_us  # noqa: PLC0415 - see check
 
+    if isinstance(text, timedelta):
+        return text // timedelta(microseconds=1)
     try:
         return parse_duration_us(str(text))
     except ValueError as error:

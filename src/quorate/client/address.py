@@ -108,6 +108,11 @@ def from_timedelta(value: object) -> object:
     return value // _MILLISECOND if value.days < 0 else -(-value // _MILLISECOND)
 
 
+def as_setting(value: object) -> object:
+    """A ``timedelta`` as a node's setting is written, such as ``1500ms``; else the value itself."""
+    return f"{from_timedelta(value)}ms" if isinstance(value, timedelta) else value
+
+
 def milliseconds(name: str, value: object, least: int = 1) -> int:
     """Validate a ``Duration``, and round it up to whole milliseconds."""
     number = from_timedelta(value)

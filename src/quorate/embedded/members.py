@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from quorate.client import Client, Sasl, connect, sync
-from quorate.client.address import milliseconds
+from quorate.client.address import Duration, as_setting, milliseconds
 from quorate.embedded.local_copies import LocalCopies
 from quorate.embedded.node_thread import NodeThread
 from quorate.errors import InvalidClass, NoQuorum, QuorateError, SettingsError, UsageError
@@ -42,11 +42,11 @@ def member(
     peers: str | Mapping[int, str] | None = None,
     objects: Iterable[type] = (),
     config: str | os.PathLike[str] | None = None,
-    start_timeout_ms: float | None = 60_000,
-    session_timeout_ms: float = 10_000,
-    request_timeout_ms: float = 30_000,
+    start_timeout_ms: Duration | None = 60_000,
+    session_timeout_ms: Duration = 10_000,
+    request_timeout_ms: Duration = 30_000,
     auth: tuple[str, str] | Sasl | None = None,
-    **settings: str | float | list[str] | os.PathLike[str] | None,
+    **settings: str | Duration | list[str] | os.PathLike[str] | None,
 ) -> MemberStart:
     """Make this process a member of a cluster: ``with`` or ``async with quorate.member(...)``.
 
@@ -61,8 +61,8 @@ def member(
         session_timeout_ms: of ``member.client``, as in ``connect``.
         request_timeout_ms: likewise.
         auth: likewise.
-        settings: other settings of ``quorate serve``, such as ``election_timeout="1s"``. There is
-            no client port unless ``listen`` is given.
+        settings: other settings of ``quorate serve``, such as ``election_timeout="1s"``, or with
+            a ``timedelta``. There is no client port unless ``listen`` is given.
 
     Raises:
         UsageError: an argument is invalid.
@@ -78,15 +78,16 @@ def member(
             raise SettingsError(f"{key} is not a setting; {suggestion(key, [*BY_KEY, 'peers'])}")
     if isinstance(peers, Mapping):
         peers = ",".join(f"{node}={address}" for node, address in peers.items())
-    if start_timeout_ms is not None:
-        start_timeout_ms = milliseconds("start_timeout_ms", start_timeout_ms)
+    wait_ms = (
+        None if start_timeout_ms is None else milliseconds("start_timeout_ms", start_timeout_ms)
+    )
     given = {**settings, "id": node_id, "data": data, "cluster": peers}
     client_options = {
         "session_timeout_ms": session_timeout_ms,
         "request_timeout_ms": request_timeout_ms,
         "auth": auth,
     }
-    return MemberStart(_node_settings(given, config, objects), start_timeout_ms, client_options)
+    return MemberStart(_node_settings(given, config, objects), wait_ms, client_options)
 
 
 def _node_settings(
@@ -96,7 +97,7 @@ def _node_settings(
     for key, value in given.items():
         if value is not None:
             name = _ARGUMENTS.get(key, key)
-            plain = os.fspath(value) if isinstance(value, os.PathLike) else value
+            plain = os.fspath(value) if isinstance(value, os.PathLike) else as_setting(value)
             gathered.take(BY_KEY[key], plain, name, name)
     values = gathered.values
     if gathered.origins["listen"] == DEFAULT:

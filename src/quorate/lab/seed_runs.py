@@ -6,6 +6,7 @@ import faulthandler
 from collections.abc import Iterable
 from concurrent.futures import Executor
 from dataclasses import asdict
+from datetime import timedelta
 from functools import cache
 from typing import Any
 
@@ -29,7 +30,7 @@ def run_seeds(
     *,
     executor: Executor | Workers | None = None,
     jobs: int | None = None,
-    seconds_max: float = SECONDS_MAX,
+    seconds_max: float | timedelta = SECONDS_MAX,
 ) -> Answers:
     """Yield an ``Outcome``, a ``Failure`` or a ``NoVerdict`` for each seed, as the seeds end.
 
@@ -46,6 +47,8 @@ def run_seeds(
         UsageError: the arguments are invalid, or the state machine cannot be loaded.
         CampaignFailed: a worker has other code than this process, or the executor has ended.
     """
+    if isinstance(seconds_max, timedelta):
+        seconds_max = seconds_max.total_seconds()
     if (jobs is not None and jobs < 1) or not seconds_max > 0:
         raise UsageError("jobs and seconds_max must be positive")
     state_machine = options.workload if ":" in options.workload else ""

@@ -27,7 +27,7 @@ from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.objects.interface import Method, raised
 from quorate.objects.level1.classes import UNLIMITED_STEPS
 from quorate.objects.metering import STEPS_MAX, Meter
-from quorate.objects.running import History, Unusable, retry_ms_of, within
+from quorate.objects.running import History, Unusable, as_in_every_node, retry_ms_of, within
 from quorate.objects.values import Tracker, Unfit, plain
 from quorate.objects.wire import (
     ANSWER_BYTES_MAX,
@@ -416,6 +416,9 @@ class Instance:
         try:
             return method.run(meter.callee(method.function), it, arguments), b""
         except NotYet as error:
+            if not self.active.is_in_runner and (other := as_in_every_node(error)) is not error:
+                self.error = other
+                return None, b""
             self.retry_ms = retry_ms_of(error)
             return None, PARKED
         except BaseException as error:

@@ -17,7 +17,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import lru_cache, partial
 from inspect import Parameter
 from types import GenericAlias
@@ -42,6 +42,8 @@ _MISFIT: Final = FAILED + b"the arguments do not fit "
 _UNKNOWN_AT_LEVEL_2: Final = re.compile(
     re.escape(_MISFIT) + rb".*the class \S+ would be lost; write"
 )
+_NUMBERS: Final = (int, float, int | None, float | None)
+_MILLISECOND: Final = timedelta(milliseconds=1)
 _MAP_32: Final = b"\xdf"
 _MAP_HEADS: Final = frozenset({_MAP_32, *(bytes([head]) for head in range(0x80, 0x90))})
 _KNOWS_EXACT: Final = (_MAP_32, EXACT)  # first bytes that show a caller can read the exact form
@@ -85,6 +87,9 @@ class Method:
         parameters = list(inspect.signature(function).parameters.values())[1:]
         self.signature = inspect.Signature(parameters)
         self.hints: dict[str, Any] = get_type_hints(function, include_extras=True)
+        self._durations = {
+            key for key, hint in self.hints.items() if key.endswith("_ms") and hint in _NUMBERS
+        }
         self._prefix = name.encode() + b" "
         self._positional = [each.name for each in parameters if each.kind != each.KEYWORD_ONLY]
         self._codecs = {
@@ -158,7 +163,7 @@ class Method:
             if self._takes_scalars and codec.SCALARS.issuperset(map(type, given.values())):
                 self._by_name(body := codec.encode(given))
             else:
-                body = self._encode_arguments(given)
+                body = self._encode_arguments(self._in_milliseconds(given))
         except (Unfit, *codec.UNFIT) as error:
             reason = str(error).replace("`$.", "`").removeprefix(f"{self.title}: ")
             if " - at " not in reason and not isinstance(error, Unfit):
@@ -167,6 +172,13 @@ class Method:
         if (self._wants_exact or self._with_fields) and body[:1] != EXACT:
             body = _MAP_32 + len(given).to_bytes(4) + body[1 if len(given) < 16 else 3 :]
         return self._prefix + body
+
+    def _in_milliseconds(self, given: dict[str, Any]) -> dict[str, Any]:
+        """Convert each ``timedelta`` that is given for a number whose name ends in ``_ms``."""
+        for key in self._durations:
+            if isinstance(value := given.get(key), timedelta):
+                given[key] = value // _MILLISECOND if value.days < 0 else -(-value // _MILLISECOND)
+        return given
 
     def _encode_arguments(self, given: dict[str, Any]) -> bytes:
         codecs, size_max = self._codecs, ARGUMENTS_BYTES_MAX
@@ -209,7 +221,7 @@ class Method:
         )
         is_of_stub = self._result.is_stub and _UNKNOWN_AT_LEVEL_2.match(answer)
         if is_exact and self._is_plain and (is_level_1 or is_of_stub):
-            given = self.signature.bind(*args, **kwargs).arguments
+            given = self._in_milliseconds(self.signature.bind(*args, **kwargs).arguments)
             parts = {k: self._codecs[k].plain(it, ARGUMENTS_BYTES_MAX) for k, it in given.items()}
             if all(parts.values()):
                 return self._prefix + self._join_arguments(parts)

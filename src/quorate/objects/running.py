@@ -51,6 +51,19 @@ def within(call: bytes, meter: Any, function: Callable[..., T], *arguments: Any)
         here["call"], here["meter"] = b"", None
 
 
+def as_in_every_node(error: BaseException) -> BaseException:
+    """The error of a call that runs in every node, where some may be of an earlier release.
+
+    Those raise ``TypeError`` in ``NotYet`` for a ``timedelta``, and all nodes must answer alike.
+    """
+    if not (isinstance(error, NotYet) and error._took_timedelta):  # noqa: SLF001
+        return error
+    try:  # with a traceback that ends outside the user's code, the answer has no message
+        raise TypeError("retry_ms takes a timedelta from feature level 3; give milliseconds")
+    except TypeError as refusal:
+        return refusal
+
+
 def retry_ms_of(error: NotYet) -> int | None:
     """Return the delay before a waiting command is retried; None: only after a state change."""
     if type(error.retry_ms) is int:

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, suppress
 from functools import partial
-from typing import Any, Final, Self
+from typing import Any, Final, Self, cast
 
 from quorate.actors.core.method_run import Done, MethodRun, Outcome
 from quorate.actors.core.partition import Partition
@@ -20,7 +20,7 @@ from quorate.actors.instance import Instance, Kind
 from quorate.actors.serving import Worker, worker
 from quorate.client import Client, connect
 from quorate.client.actor_host import DriverHost, host_of
-from quorate.client.address import positive
+from quorate.client.address import Duration, from_timedelta, positive
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.cluster_date import ClusterDate
 from quorate.errors import QuorateError, UsageError
@@ -91,12 +91,12 @@ class Actors:
         await self._crew.aclose()
         await self._start()
 
-    async def settle(self, *, timeout_ms: float = TIMEOUT_MS) -> None:
+    async def settle(self, *, timeout_ms: Duration = TIMEOUT_MS) -> None:
         """Wait until no message and no due reminder is left. Raises as ``advance`` does."""
         __tracebackhide__ = True
         await self.advance(0, timeout_ms=timeout_ms)
 
-    async def advance(self, ms: float, *, timeout_ms: float = TIMEOUT_MS) -> None:
+    async def advance(self, ms: Duration, *, timeout_ms: Duration = TIMEOUT_MS) -> None:
         """Move the date on, and run each reminder at its date, with the messages that follow.
 
         Raises:
@@ -104,13 +104,16 @@ class Actors:
                 ``timeout_ms`` of real time.
         """
         __tracebackhide__ = True
-        given: object = ms
-        if not isinstance(given, (int, float)) or not 0 <= ms < 1 << 46:
-            raise UsageError(f"advance takes a number of milliseconds from 0, not {ms!r}")
+        given = from_timedelta(ms)
+        if not isinstance(given, (int, float)) or not 0 <= given < 1 << 46:
+            raise UsageError(
+                f"advance takes a number of milliseconds from 0, or a timedelta; not {ms!r}"
+            )
+        timeout_ms = cast("float", from_timedelta(timeout_ms))
         if not self.workers or self._calendar.held_ms:
             raise UsageError("use advance and settle within `async with`, and one at a time")
         self._calendar.hold(self.workers[0].core.host.date_ms())
-        until_ms = self._calendar.held_ms + round(ms)
+        until_ms = self._calendar.held_ms + round(given)
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 await self._run(until_ms)

@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Final, Self
 from weakref import WeakKeyDictionary
 
+from quorate.client.address import as_setting
 from quorate.compiling.sources import VARIABLE
 from quorate.errors import QuorateError, UsageError
 from quorate.platforms import require_posix
@@ -68,7 +69,8 @@ class QuorateServer:
 
     Args:
         groups: start this many groups of one node each, which share a namespace.
-        **settings: of ``quorate serve``, named as in its settings file.
+        **settings: of ``quorate serve``, named as in its settings file; a time may be a
+            ``timedelta``.
 
     Attributes:
         hosts: the connection string for clients; it stays the same across restarts.
@@ -248,7 +250,10 @@ class QuorateServer:
             self._await_serving()
 
     def _launch(self) -> None:
-        flags = [f"--{key.replace('_', '-')}={value}" for key, value in self._settings.items()]
+        flags = [
+            f"--{key.replace('_', '-')}={as_setting(value)}"
+            for key, value in self._settings.items()
+        ]
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(  # noqa: S603 - our own program
                 [sys.executable, "-P", "-m", "quorate", "serve", "--stop-with-stdin", *flags],

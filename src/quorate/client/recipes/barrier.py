@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.client.address import Duration
+from quorate.client.address import Duration, from_timedelta
 from quorate.client.core.parties import PartyCore
 from quorate.client.engine import Engine
 
@@ -36,7 +36,7 @@ class Barrier:
         """
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
         await self._engine.pass_barrier(
-            self._party(wait=timeout_ms != 0), self._engine.due(timeout_ms)
+            self._party(wait=from_timedelta(timeout_ms) != 0), self._engine.due(timeout_ms)
         )
 
     async def __aenter__(self) -> None:

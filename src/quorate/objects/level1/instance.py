@@ -26,7 +26,7 @@ from quorate.objects.instance import Instance
 from quorate.objects.interface import Method
 from quorate.objects.level1.classes import Level1Class, Level1Meter
 from quorate.objects.metering import Meter, OutOfSteps
-from quorate.objects.running import Copy, History, Unusable, retry_ms_of
+from quorate.objects.running import Copy, History, Unusable, as_in_every_node, retry_ms_of
 from quorate.objects.wire import (
     ANSWER_BYTES_MAX,
     BASE_BYTES_MAX,
@@ -307,8 +307,8 @@ def perform(
         value = meter.callee(method.function)(it, **arguments)
     except MemoryError:
         raise
-    except (Exception, SystemExit, GeneratorExit, OutOfSteps) as error:
-        instance.error = error
+    except (Exception, SystemExit, GeneratorExit, OutOfSteps) as raised:
+        instance.error = error = as_in_every_node(raised)
         if not isinstance(error, NotYet):
             return kind.raised(error)
         instance.retry_ms = retry_ms_of(error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.client.address import Duration
+from quorate.client.address import Duration, from_timedelta
 from quorate.client.core.parties import PartyCore
 from quorate.client.sync.engine import Engine
 
@@ -36,7 +36,9 @@ class Barrier:
                 the withdrawal within 2 s, an ``ExpiredMeanwhile`` if the session or znode is gone.
         """
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        self._engine.pass_barrier(self._party(wait=timeout_ms != 0), self._engine.due(timeout_ms))
+        self._engine.pass_barrier(
+            self._party(wait=from_timedelta(timeout_ms) != 0), self._engine.due(timeout_ms)
+        )
 
     def __enter__(self) -> None:
         self.wait()
