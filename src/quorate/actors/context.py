@@ -30,12 +30,14 @@ from quorate.client.actor_handles import (
     Handle,
     Stub,
     message_of,
+    sending,
     span_of,
 )
 from quorate.client.address import Duration
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.message import Message
+from quorate.client.environment import Environment
 from quorate.errors import CallFailed, UsageError
 from quorate.protocol.actor_layout import KEY_BYTES_MAX
 from quorate.protocol.actor_records import Reminder
@@ -87,8 +89,8 @@ ThisCall.fence = property(_read_fence)  # type: ignore[assignment]
 class Handles:
     """Makes the handles for a worker's methods. They have no state, so ``get`` reuses them."""
 
-    def __init__(self, caller: Caller) -> None:
-        self.caller = caller
+    def __init__(self, caller: Caller, engine: Environment) -> None:
+        self.caller, self.engine = caller, engine
         self.get: Callable[..., Handle] = lru_cache(_HANDLES_MAX, typed=True)(partial(Handle, self))
 
     def future(self) -> Any:
@@ -116,9 +118,8 @@ class Running:
         if not run.is_over and key == run.actor.key and kind == run.actor.kind:
             self._refuse_in_hook()
         is_query = stub.method.is_query
-        callee = Callee(
-            stub.described, key, asked, is_query, timeout_ms, b"" if is_query else receipt
-        )
+        receipt = b"" if is_query else receipt
+        callee = Callee(stub.described, key, asked, is_query, timeout_ms, receipt, stub.trace)
         if is_query and run.joins_queries:
             return run.call(callee, then, for_update=self._may_update(stub))
         if not is_query:
@@ -208,7 +209,8 @@ def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.k
     """
     running = _running("send")
     stub = method if isinstance(method, Stub) else _stub_of_own_method(running, method, "send")
-    running.run.send(message_of(stub, args, kwargs))
+    with sending(stub) as span:
+        running.run.send(message_of(stub, args, kwargs, span))
 
 
 def remind(

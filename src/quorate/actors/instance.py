@@ -12,6 +12,7 @@ from copy import copy as shallow_copy
 from functools import partial
 from typing import Any, Final
 
+from quorate.actors import spans
 from quorate.actors.aliases import Aliases
 from quorate.actors.classes import ActorClass
 from quorate.actors.context import Handles, Running
@@ -20,10 +21,12 @@ from quorate.actors.leaked_tasks import TaskCounter
 from quorate.actors.live_object import LiveObject
 from quorate.actors.stray_writes import Watch, WatchedLoop
 from quorate.actors.work_reach import Reach
+from quorate.client import tracing
 from quorate.client.actor_handles import RUNNING, WORK
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
+from quorate.client.environment import Environment
 from quorate.client.executor_calls import ExecutorCalls
 from quorate.errors import OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
@@ -56,12 +59,12 @@ class Kind(ActorClass):
         self.aliases = Aliases(self.layout.catalog)
         self.caches: set[str] = set()
 
-    def open(self, caller: Caller) -> None:
+    def open(self, caller: Caller, engine: Environment) -> None:
         """Adopt the event loop and the context variables of the task that opens the worker."""
         self.loop, self.context = get_running_loop(), copy_context()
         self.context.run(RUNNING.set, None)
         self.context.run(WORK.set, None)
-        self.watched_loop, self.handles = WatchedLoop.of(self.loop), Handles(caller)
+        self.watched_loop, self.handles = WatchedLoop.of(self.loop), Handles(caller, engine)
 
     def instance(self) -> Instance:
         """Make the ``Instance`` for a new activation; no user's code runs yet."""
@@ -281,14 +284,26 @@ class Instance:
             done(outcome)
 
         begin = partial(method.run, method.function, it, arguments)
-        return self._start(run, begin, ended, suspends=kind.awaits(job.asked))
+        suspends = kind.awaits(job.asked)
+        if tracing.is_on(kind.handles.engine) and (span := spans.start(kind.handles.engine, run)):
+            then = partial(spans.end, span, run, ended)
+            return self._start(run, begin, then, suspends=suspends, span=span)
+        return self._start(run, begin, ended, suspends=suspends)
 
     def _start(
-        self, run: MethodRun, begin: Callable[[], Any], ended: Ended, *, suspends: bool
+        self,
+        run: MethodRun,
+        begin: Callable[[], Any],
+        ended: Ended,
+        *,
+        suspends: bool,
+        span: tracing.Span | None = None,
     ) -> Stop | None:
         kind = self._kind
         context, running = kind.context.copy(), Running(run, kind)
         context.run(RUNNING.set, running)
+        if span is not None:
+            context.run(span.attach)
         if suspends:
             task = kind.loop.create_task(self._run_in_task(running, begin), context=context)
             kind.tasks.add(task)

@@ -149,7 +149,7 @@ class Worker:
         self._generation = self._engine.generation
         host = host_of(self._engine, self._client._root)  # noqa: SLF001
         for kind in self._kinds:
-            kind.open(host.caller)
+            kind.open(host.caller, self._engine)
         self.address = await self._port.open(self._accept)
         settings = self._settings._replace(address=self.address)
         core = self.core = WorkerCore(host.caller, self._kinds, settings, self._on_change)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextvars import ContextVar
+from copy import copy
 from functools import partial
 from typing import (
     TYPE_CHECKING,
@@ -15,10 +16,12 @@ from typing import (
     NamedTuple,
     ParamSpec,
     Protocol,
+    Self,
     TypeVar,
     cast,
 )
 
+from quorate.client import tracing
 from quorate.client.actor_descriptions import description_of
 from quorate.client.actor_host import host_of
 from quorate.client.address import Duration, from_timedelta, milliseconds
@@ -28,6 +31,7 @@ from quorate.client.core.actors.message import Message
 from quorate.client.core.actors.receipts import receipt_for
 from quorate.client.core.actors.wire import Reply
 from quorate.client.driver import Driver
+from quorate.client.environment import Environment
 from quorate.errors import UsageError
 from quorate.objects.interface import Interface, Method, interface_of
 from quorate.protocol.actor_layout import KEY_BYTES_MAX
@@ -49,6 +53,7 @@ class WorkerScope(Protocol):
     """The worker through which a handle of ``quorate.actor`` calls."""
 
     caller: Caller
+    engine: Environment
 
     def future(self) -> Any:
         """Create a future that the current task can await."""
@@ -155,14 +160,19 @@ class Target(NamedTuple):
 
 
 class Stub:
-    """A callable that invokes one method of one remote actor."""
+    """A callable that invokes one method of one remote actor.
 
-    __slots__ = ("described", "interface", "method", "target")
+    Attributes:
+        trace: the context that goes to the worker; a traced call has a copy of the stub to itself.
+    """
+
+    __slots__ = ("described", "interface", "method", "target", "trace")
 
     def __init__(self, handle: Handle, method: Method) -> None:
         self.target: Target = vars(handle)["_target"]
         self.interface: Interface = vars(handle)["_interface"]
         self.method, self.described = method, description_of(self.interface)
+        self.trace = b""
 
     def __repr__(self) -> str:
         return f"<{self.target.kind}({self.target.key!r}).{self.method.name}>"
@@ -184,7 +194,26 @@ class Stub:
         """Encode the arguments now; return a coroutine that calls the actor's method."""
         if self.target.delay_ms:
             raise self._refusal_of_delay()
+        if tracing.is_on(self.target.scope.engine):
+            return self._traced_call(self.encode(args, kwargs))
         return self._call(self.encode(args, kwargs))
+
+    async def _traced_call(self, asked: bytes) -> Any:
+        with self.span("call", "CLIENT") as span:
+            return await self._carrying(span)._call(asked)  # noqa: SLF001
+
+    def span(self, verb: str, kind: tracing.Kind) -> tracing.Span:
+        """Start the span of a call or a message."""
+        target = self.target
+        if not tracing.is_on(target.scope.engine):
+            return tracing.NO_SPAN
+        name, attributes = describe_span(verb, target.kind, target.key, self.method.name)
+        return tracing.start(target.scope.engine, name, attributes, kind=kind)
+
+    def _carrying(self, span: tracing.Span) -> Self:
+        stub = copy(self)
+        stub.trace = span.carried()
+        return stub
 
     def begin(self, caller: Caller, asked: bytes, then: Then) -> Stop:
         """Start a call outside any transaction; return a function that cancels it."""
@@ -198,6 +227,7 @@ class Stub:
             timeout_ms=timeout_ms,
             described=self.described,
             receipt=b"" if is_query else receipt,
+            trace=self.trace,
         )
         return partial(caller.cancel, call)
 
@@ -229,7 +259,14 @@ class BlockingStub(Stub):
         """Call the method, and wait for its result."""
         if self.target.delay_ms:
             raise self._refusal_of_delay()
-        asked, scope = self.encode(args, kwargs), self.target.scope
+        asked = self.encode(args, kwargs)
+        if tracing.is_on(self.target.scope.engine):
+            with self.span("call", "CLIENT") as span:
+                return self._carrying(span)._block(asked)  # noqa: SLF001
+        return self._block(asked)
+
+    def _block(self, asked: bytes) -> Any:
+        scope = self.target.scope
         assert isinstance(scope, Scope)
         self._tell_work()
 
@@ -267,8 +304,10 @@ class ActorHandle(Handle, Generic[A]):
     ) -> None:
         """Send a durable message: ``handle.send(Account.deposit, 5)``. No worker need run."""
         stub = self._stub_of(method)
-        assert isinstance(stub.target.scope, Scope)
-        stub.target.scope.engine.with_driver(posting(stub, stub.target.scope, args, kwargs))
+        scope = stub.target.scope
+        assert isinstance(scope, Scope)
+        with sending(stub) as span:
+            scope.engine.with_driver(posting(stub, scope, args, kwargs, span))
 
     def _stub_of(self, function: object) -> BlockingStub:
         return self._stub(vars(self)["_interface"].method_for(function))
@@ -310,23 +349,41 @@ def span_of(name: str, value: object, least: int) -> int:
     return math.ceil(cast("float", number))
 
 
-def message_of(stub: Stub, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Message:
+def describe_span(verb: str, kind: str, key: str, method: str) -> tuple[str, dict[str, str]]:
+    """The name and the attributes of a span, in a caller or in a worker."""
+    attributes = {
+        "quorate.actor.class": kind,
+        "quorate.actor.key": key,
+        "quorate.actor.method": method,
+    }
+    return f"{verb} {kind}.{method}", attributes
+
+
+def sending(stub: object) -> tracing.Span:
+    """Start the span of a message. ``posting`` refuses what is no stub."""
+    return stub.span("send", "PRODUCER") if isinstance(stub, Stub) else tracing.NO_SPAN
+
+
+def message_of(
+    stub: Stub, args: Sequence[Any], kwargs: Mapping[str, Any], span: tracing.Span = tracing.NO_SPAN
+) -> Message:
     """Encode a message to an actor; raise ``UsageError`` for a query."""
     if stub.method.is_query:
         raise UsageError(f"{stub.method.title} is a query, and nobody would get its result")
     target, asked = stub.target, stub.encode(args, kwargs)
-    return Message(stub.described, target.key, asked, target.delay_ms, target.receipt)
+    trace = span.carried(with_baggage=False)  # it is stored, and only makes a link
+    return Message(stub.described, target.key, asked, target.delay_ms, target.receipt, trace)
 
 
 def posting(
-    stub: object, scope: Scope, args: Sequence[Any], kwargs: Mapping[str, Any]
+    stub: object, scope: Scope, args: Sequence[Any], kwargs: Mapping[str, Any], span: tracing.Span
 ) -> Callable[[Driver], Coroutine[Any, Any, None]]:
     """Encode a message for ``Client.send``; return a coroutine function that saves it durably."""
     if not isinstance(stub, Stub):
         raise UsageError(
             f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
         )
-    message, due_ms = message_of(stub, args, kwargs), scope.engine.due(stub.target.timeout_ms)
+    message, due_ms = message_of(stub, args, kwargs, span), scope.engine.due(stub.target.timeout_ms)
     running = RUNNING.get()
 
     async def post(driver: Driver) -> None:

@@ -36,7 +36,7 @@ ROOT: Final = b""
 """As a ``parent``: the span begins a trace, whichever span is current."""
 
 CONTEXT_BYTES_MAX: Final = 1024
-"""The limit of a context that travels to another process."""
+"""The limit of a context that travels to another process; workers refuse a larger one."""
 
 _API: Final = "opentelemetry.trace"
 _FIELD: Final = re.compile(rb"([!-9;-~]+):([ -~]*)")
@@ -83,7 +83,7 @@ class Span:
 
     def __enter__(self) -> Self:
         if self._span is not None:
-            self._token = self._attach()
+            self._token = self.attach()
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
@@ -94,7 +94,8 @@ class Span:
             self.end(error)
 
     @_guarded
-    def _attach(self) -> object:
+    def attach(self) -> object:
+        """Make the span current for good, in a ``Context`` that only its own work uses."""
         return _library().context.attach(self._context)
 
     @_guarded
@@ -123,9 +124,11 @@ class Span:
         if (span := self._unended.pop(os.getpid(), None)) is not None:
             span.end()
 
-    def carried(self) -> bytes:
+    def carried(self, *, with_baggage: bool = True) -> bytes:
         """The span's context, for ``start`` in another process: lines of ``name:value``."""
-        return b"" if self._span is None else _inject(self._context) or b""
+        if self._span is None:
+            return b""
+        return _inject(self._span, self._context if with_baggage else None) or b""
 
 
 NO_SPAN: Final = Span()
@@ -172,9 +175,10 @@ def _start(
 
 
 @_guarded
-def _inject(context: object) -> bytes:
+def _inject(span: object, context: object) -> bytes:
     """Short fields come first, so that large baggage does not displace the trace's id."""
     fields: dict[str, str] = {}
+    context = _library().trace.set_span_in_context(span, context or _library().context.Context())
     _library().propagate.inject(fields, context)
     carried = b""
     for line in sorted((f"{name}:{value}".encode() for name, value in fields.items()), key=len):

@@ -18,6 +18,9 @@ NO_ARGUMENTS: Final = b" \x80"
 
 encode: Final = msgpack.encode
 
+_REASON: Final = encode("reason")
+_TRACE_HEAD: Final = _REASON + b"\xda"  # a text with a length of 16 bits
+
 
 class State(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, gc=False):
     """The fields of an actor.
@@ -124,6 +127,27 @@ def decode(data: bytes, kind: type[T]) -> T | None:
         return msgpack.decode(data, type=kind)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
+
+
+def encode_letter(letter: Letter, trace: bytes) -> bytes:
+    """Encode a letter with the context of its sender's span, which is ASCII and may be empty.
+
+    Workers of earlier releases cannot run a letter with an unknown field. So the context is a
+    first value of the key ``reason``, which then comes again; ``decode`` keeps the last value.
+    """
+    data = encode(letter)
+    if not trace:
+        return data
+    hidden = _TRACE_HEAD + len(trace).to_bytes(2) + trace + _REASON + encode("")
+    return bytes([data[0] + 2]) + hidden + data[1:]  # the first byte counts the map's entries
+
+
+def trace_of(data: bytes) -> bytes:
+    """The context in a letter of ``encode_letter``; empty if it has none."""
+    if not data.startswith(_TRACE_HEAD, 1):
+        return b""
+    start = 1 + len(_TRACE_HEAD) + 2
+    return data[start : start + int.from_bytes(data[start - 2 : start])]
 
 
 def method_of(asked: bytes) -> str:

@@ -23,6 +23,12 @@ KEYS = [f"account{number}" for number in range(24)]
 ACTIVITIES = ("call", "send", "transfer")
 PATIENCE_MS = 60_000
 
+if RELEASE == "new" and "pytest" not in sys.modules:  # old workers must ignore spans' contexts
+    from opentelemetry import trace
+    from opentelemetry.sdk.trace import TracerProvider
+
+    trace.set_tracer_provider(TracerProvider())
+
 
 class Kind(Enum):
     CREDIT = auto()

@@ -67,6 +67,7 @@ class Backlog:
             letter = records.decode(znode.data, Letter)
             job = Job(letter.id, letter.sent_ms, letter.asked) if letter else Job(name, 0, b"")
             job.letter, job.mail, job.is_suspect = letter, name, wakeups.is_inherited(name)
+            job.trace = records.trace_of(znode.data)
             if letter is not None and letter.reminder is not None:
                 job.name = letter.name or job.method
             self._messages.insert(0, job)

@@ -278,7 +278,7 @@ class Batch:
         if job.mail:
             self._backlog.forget_messages()
         if job.letter is not None and job.letter.reason != reason[:REASON_MAX]:
-            data = records.encode(replace(job.letter, reason=reason[:REASON_MAX]))
+            data = records.encode_letter(replace(job.letter, reason=reason[:REASON_MAX]), job.trace)
             at = self._store.at(self._backlog.path_of(job.mail))
             self._parts.append(requests.set_data(*at, data, None))
 

@@ -20,6 +20,7 @@ class Job:
         receipt: names the receipt of a call with an idempotency key. Its repeats have other ids.
         fingerprint: for that receipt; set by ``Batch``.
         name: of a reminder, or of the one that a letter sets again.
+        trace: the context of a message's sender; that of a caller is in ``ask``.
         asked: the method's name and its encoded arguments.
         is_suspect: an earlier worker may have crashed while it ran this job; set by its creator.
         is_joined: it is a call that holds its actor for the transaction ``joint``.
@@ -29,7 +30,7 @@ class Job:
     """
 
     receipt = name = ""
-    fingerprint = b""
+    fingerprint = trace = b""
 
     def __init__(self, name: str, date_ms: int, asked: bytes) -> None:
         self.id, self.date_ms, self.asked = name, date_ms, asked

@@ -30,6 +30,8 @@ from quorate.protocol.actor_layout import KEY_BYTES_MAX, Actor
 from quorate.protocol.actor_records import Reminder, State, encode, method_of
 
 SENT_BYTES_MAX: Final = 1 << 20
+_TRACED_BYTES_MAX: Final = 16 << 10
+"""Later messages of a command lose their contexts, so that tracing does not overfill its save."""
 _UNSERVED_MS: Final = 50
 _CANCEL_AGAIN_MS: Final = 5_000
 _HELD_MAX: Final = 16  # a search finds the cycles through any others
@@ -65,6 +67,7 @@ class Callee(Struct, frozen=True):
     is_query: bool = False
     timeout_ms: int = 0
     receipt: bytes = b""
+    trace: bytes = b""
 
 
 Done: TypeAlias = Callable[[Outcome], None]
@@ -316,6 +319,8 @@ class MethodRun:
                 "a command's messages must fit one request; send some, and a message to self "
                 "that sends the next"
             )
+        if self._sent_bytes > _TRACED_BYTES_MAX and self.sends:
+            message = message._replace(trace=b"")
         self.sends.append(message)
 
     def remind(self, name: str, reminder: Reminder, *, has_date: bool) -> None:
@@ -372,6 +377,7 @@ class MethodRun:
             timeout_ms=callee.timeout_ms,
             joint=Joint(joint.id, joint.age, joint.hold, joint.span_ms, chain, held, lock),
             name=self._next_call_id(cls.name, key, method_of(callee.asked)),
+            trace=callee.trace,
         )
         self.waiting[call] = then
         self._calls[call] = callee
@@ -391,6 +397,7 @@ class MethodRun:
             joint=self.joint if self.is_open else None,  # of release 0.2; the query only sees it
             described=callee.cls,
             receipt=callee.receipt,
+            trace=callee.trace,
         )
         if len(self._unjoined).bit_count() == 1:  # seldom, or a wide gather would be quadratic
             self._unjoined = [each for each in self._unjoined if not each.is_over]

@@ -979,7 +979,8 @@ class Client:
             from quorate.client import actor_handles as handles  # noqa: PLC0415
 
         scope = handles.Scope(self._engine, self._root)
-        self._engine.with_driver(handles.posting(method, scope, args, kwargs))
+        with handles.sending(method) as span:
+            self._engine.with_driver(handles.posting(method, scope, args, kwargs, span))
 
     # ---- access control ------------------------------------------------------------------------
 

@@ -117,6 +117,7 @@ class Caller:
         name: str = "",
         described: Description | None = None,
         receipt: bytes = b"",
+        trace: bytes = b"",
     ) -> Call:
         """Start an actor call; ``then`` gets an error, or a reply (DONE; CONFLICT only if joined).
 
@@ -136,7 +137,7 @@ class Caller:
             actor = Actor(kind, partition_of(key, partitions or 1), key)
             self._actors[kind, key, partitions] = actor
         name = name or f"{self.id}-{self._serial}"
-        ask = Ask(name, host.date_ms(), actor, asked, is_query, joint, receipt=receipt)
+        ask = Ask(name, host.date_ms(), actor, asked, is_query, joint, receipt=receipt, trace=trace)
         call = Call(ask, host.now_ms() + timeout_ms, then)
         if timeout_ms <= 2 * SLOW_MS:
             call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from quorate.client.core.actors.host import Host
 from quorate.client.core.actors.identity import Description
-from quorate.protocol.actor_records import Letter, encode
+from quorate.protocol.actor_records import Letter, encode_letter
 
 
 class Message(NamedTuple):
@@ -17,9 +17,10 @@ class Message(NamedTuple):
     asked: bytes
     delay_ms: int = 0
     receipt: bytes = b""
+    trace: bytes = b""
 
     def letter(self, host: Host) -> bytes:
         """The data of its znode, if it is sent now."""
         name, date_ms = (self.receipt or host.unique(12)).hex(), host.date_ms()
         due_ms = self.delay_ms and date_ms + self.delay_ms
-        return encode(Letter(name, self.asked, date_ms, due_ms=due_ms))
+        return encode_letter(Letter(name, self.asked, date_ms, due_ms=due_ms), self.trace)

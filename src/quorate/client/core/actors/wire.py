@@ -35,6 +35,7 @@ DELETE: Final = b".delete "
 """A command that every actor has, for operators. It returns whether anything was stored."""
 NONCE_BYTES: Final = 16
 RECEIPT_BYTES: Final = 16
+TRACE_BYTES_MAX: Final = 1024
 HANDSHAKE_BYTES_MAX: Final = 256
 RESULT_BYTES_MAX: Final = 4 << 20
 """The size limit for a query's result, and for the changes that a joined command returns."""
@@ -154,6 +155,7 @@ class Ask(Struct, array_like=True, tag=2, gc=False):
         left_ms: how long the caller still waits.
         is_repeat: an earlier attempt may have been saved.
         receipt: stands for the call's idempotency key, if it has one (``receipts.py``).
+        trace: the context of the caller's span, if it has one (``client/tracing.py``).
     """
 
     id: str
@@ -168,6 +170,7 @@ class Ask(Struct, array_like=True, tag=2, gc=False):
     left_ms: int = 0
     is_repeat: bool = False
     receipt: Annotated[bytes, Meta(max_length=RECEIPT_BYTES)] = b""
+    trace: Annotated[bytes, Meta(max_length=TRACE_BYTES_MAX)] = b""
 
 
 class Over(Struct, array_like=True, tag=3):
