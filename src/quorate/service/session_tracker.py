@@ -38,6 +38,7 @@ _PROPOSED_MAX: Final = 10_000
 _ID: Final = Struct(">q")
 _PAUSE_COUNTS_MS: Final = 10
 """Listening time that a pause counts for: about one tick."""
+_CHECKS_PER_MS: Final = 10
 
 
 class SessionTracker:
@@ -54,7 +55,8 @@ class SessionTracker:
         self._listened_ms = 0  # elapsed time, excluding pauses
         self._heard: dict[int, None] = {}  # since the last notice; on the leader, the last tick
         self._notice_due_ms = 0
-        self._reap_due_ms = self._ttl_due_ms = 0
+        self._reap_due_ms = self._ttl_due_ms = self._round_due_ms = 0
+        self._unchecked: list[bytes] = []  # the rest of a round through all znodes with a TTL
         self._log_time_ms = 0  # of the last entry applied
         self._log_time_at_ms = 0  # when it was applied, in listening time
 
@@ -82,7 +84,7 @@ class SessionTracker:
 
     def follow(self) -> None:
         """Stop leading."""
-        self._is_leading = False
+        self._is_leading, self._unchecked = False, []
         self._clock.clear()
 
     # ---- activity------------------------------------------------------------------------------
@@ -222,16 +224,24 @@ class SessionTracker:
         Containers wait longer because clients may reuse them. The log's time advances only with
         entries, and a restart of all nodes loses the time since the last one, so while TTLs exist
         the leader appends an entry periodically.
+
+        There may be millions of long TTLs, such as those of actors' idempotency keys. Checking a
+        part of them each time keeps this turn short, and the timers of locks punctual.
         """
         settings = self._settings
-        count = tree.containers  # checking one takes about 0.5 us
-        self._ttl_due_ms = now_ms + max(
-            settings.ttl_interval_ms, min(count, settings.reap_interval_ms)
-        )
+        paths = list(tree.state.brief)  # checking one takes about 0.5 us
+        pause_ms = max(settings.ttl_interval_ms, min(len(paths), settings.reap_interval_ms))
+        self._ttl_due_ms = now_ms + pause_ms
+        if not self._unchecked and now_ms >= self._round_due_ms and tree.containers > len(paths):
+            self._round_due_ms = now_ms + min(tree.containers, settings.reap_interval_ms)
+            self._unchecked = list(tree.state.containers)[::-1]  # the oldest are taken first
+        part = self._unchecked[-_CHECKS_PER_MS * pause_ms :]
+        del self._unchecked[-_CHECKS_PER_MS * pause_ms :]
+        paths += [path for path in part if path not in tree.state.brief]
         with_containers = now_ms >= self._reap_due_ms
         if with_containers:
             self._reap_due_ms = now_ms + settings.reap_interval_ms
-        paths = tree.reapable(self._log_now_ms(), with_containers=with_containers)
+        paths = tree.reapable(self._log_now_ms(), with_containers=with_containers, among=paths)
         idle_ms = self._listened_ms - self._log_time_at_ms
         is_stale = not self._log_time_ms or idle_ms >= settings.reap_interval_ms
         if paths or (is_stale and tree.has_ttl()):

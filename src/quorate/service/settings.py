@@ -36,7 +36,8 @@ class ServiceSettings:
         notice_interval_ms: how often a follower tells the leader which sessions it heard.
         reap_interval_ms: how often the leader looks for empty containers.
         ttl_interval_ms: how often it looks for znodes that have outlived their TTL; less often
-            where there are thousands, but not less than for containers.
+            where there are thousands, but not less than for containers. TTLs of an hour or more
+            are checked in parts, and do not delay the others.
         frame_bytes_max: longest request (``jute.maxbuffer``).
         path_bytes_max: longest path at which a client may create something.
         reply_bytes_max: longest reply to a read; above ``output_bytes_max``.

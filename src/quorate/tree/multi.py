@@ -229,7 +229,8 @@ class _UndoSetData:
         if self.instance is not None:
             state.objects[self.path].instance = self.instance
         if znode.ephemeral_owner != self.owner:  # ``State.keep``
-            znode.ephemeral_owner, state.containers[self.path] = self.owner, None
+            znode.ephemeral_owner = self.owner
+            state.add_container(self.path, self.owner)
             state.update_accounting()
 
 

@@ -371,7 +371,7 @@ def _parent(state: State, path: bytes, slash: int) -> Znode:
 
 def _link_owner(state: State, path: bytes, owner: int) -> None:
     if owner < 0:
-        state.containers[path] = None
+        state.add_container(path, owner)
         return
     session = state.sessions.get(owner)
     if session is None:

@@ -64,6 +64,7 @@ from quorate.tree.znode import (
     Znode,
     acl_in,
     data_size_of,
+    has_long_ttl,
     has_ttl,
     next_version,
     unpack,
@@ -90,6 +91,7 @@ class State:
         guesses, guessed_bytes: the part of that which is guessed, by object and in all.
         sessions: by id.
         containers: paths of containers, of unwritten paths of recipes, and of znodes with a TTL.
+        brief: those without a long TTL. The leader checks these more often than the others.
         objects: the replicated objects among the znodes.
         classes: the active ones, by name (``classes.py``).
         is_audited: whether one of them runs at feature level 2.
@@ -176,6 +178,7 @@ class State:
         self.guesses: dict[bytes, int] = {}
         self.sessions: dict[int, Session] = {}
         self.containers: dict[bytes, None] = {}
+        self.brief: dict[bytes, None] = {}
         self.objects: dict[bytes, ObjectZnode] = {}
         self.classes: dict[bytes, ActiveClass] = {}
         self.is_audited = self.has_users_classes = False
@@ -358,7 +361,7 @@ class State:
                 if isinstance(znode, ObjectZnode):
                     self.objects[path], self.replaced[path] = znode, None
                 else:
-                    self.containers[path] = None
+                    self.add_container(path, owner)
                 self.needs_accounting = True
         if self.quotas is not None:
             self.quotas.added(self, path, znode)
@@ -389,7 +392,7 @@ class State:
                     self.drop_guess(path)
                     self.replaced[path] = None
                 else:
-                    del self.containers[path]
+                    self.drop_container(path)
                 self.update_accounting()
         if self.quotas is not None:
             self.quotas.removed(self, path, znode)
@@ -429,8 +432,19 @@ class State:
         if isinstance(znode, Znode) and znode.ephemeral_owner == RECIPE_OWNER:
             self.touch(path, znode)
             znode.ephemeral_owner = 0
-            del self.containers[path]
+            self.drop_container(path)
             self.update_accounting()
+
+    def add_container(self, path: bytes, owner: int) -> None:
+        """Index a znode that the leader may delete."""
+        self.containers[path] = None
+        if not has_long_ttl(owner):
+            self.brief[path] = None
+
+    def drop_container(self, path: bytes) -> None:
+        """Remove a path from those indexes, if it is there."""
+        self.containers.pop(path, None)
+        self.brief.pop(path, None)
 
     def update_accounting(self) -> None:
         """Recompute ``needs_accounting`` after quotas, containers or objects changed."""
@@ -570,11 +584,14 @@ def check_state(state: State) -> None:
         expect(
             (owner < 0) == (path in state.containers or state.objects.get(path) is znode), 3, path
         )
+        is_brief = path in state.containers and not has_long_ttl(owner)
+        expect(is_brief == (path in state.brief), 3, path)
         expect(max(znode.czxid, znode.mzxid, znode.pzxid) <= state.zxid, 4, path)
     expect(sorted([ROOT, *children]) == sorted(state.znodes), 1, "children in total")
     expect(len(children) + 1 == len(state.znodes), 1, "children in total")
     expect(ephemerals == sum(len(s.ephemerals) for s in state.sessions.values()), 2, "in total")
     expect(all(path in state.znodes for path in [*state.containers, *state.objects]), 3, "in total")
+    expect(all(path in state.containers for path in state.brief), 3, "in total")
     expect(state.quotas is not None or not state.children_of(QUOTA), 6, QUOTA)
     expect(state.quotas is None or state.quotas.check(state), 6, QUOTA)
     if state.policy_quotas is not None:

@@ -422,15 +422,18 @@ class Tree:
             for path in state.containers
         )
 
-    def reapable(self, time_ms: int, *, with_containers: bool = True) -> list[bytes]:
+    def reapable(
+        self, time_ms: int, *, with_containers: bool = True, among: list[bytes] | None = None
+    ) -> list[bytes]:
         """Containers and TTL znodes that are due for deletion at this log time, sorted.
 
         The leader proposes ``reap`` for each: a container that had children and has none,
         a recipe's path without children, a TTL znode without children or changes for its TTL.
+        With ``among``, only these paths are checked.
         """
         return sorted(
             path
-            for path in self._state.containers
+            for path in (list(self._state.containers) if among is None else among)
             if self._is_reapable(path, time_ms, with_containers=with_containers)
         )
 

@@ -24,7 +24,7 @@ from struct import Struct
 from typing import Any, Final, TypeAlias
 
 from quorate.protocol.integers import int32_at
-from quorate.protocol.zookeeper import CONTAINER_OWNER, STAT
+from quorate.protocol.zookeeper import CONTAINER_OWNER, STAT, TTL_OWNER
 from quorate.tree.acl import OPEN_ACL, READ, Acl, InternedAcls
 from quorate.tree.page import PagedChildren
 
@@ -138,6 +138,11 @@ def is_public(znode: Znode) -> bool:
 def has_ttl(owner: int) -> bool:
     """Whether a znode with this ephemeral owner has a TTL."""
     return RECIPE_OWNER < owner < 0
+
+
+def has_long_ttl(owner: int) -> bool:
+    """Whether it has one of an hour or more, for which a minute's delay does not matter."""
+    return TTL_OWNER + 3_600_000 <= owner < 0
 
 
 def pack_new(path: bytes, data: bytes, acl: Acl, zxid: int, time_ms: int) -> bytes:

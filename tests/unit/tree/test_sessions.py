@@ -6,6 +6,9 @@ import pytest
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.service.batch import Reap
+from quorate.service.session_tracker import SessionTracker
+from quorate.service.settings import ServiceSettings
 from quorate.tree.sessions import Owner
 
 PASSWORD = bytes(range(16))
@@ -188,6 +191,20 @@ def test_a_ttl_counts_from_the_last_change_and_spares_parents(client):
     assert client.tree.reapable(2_500) == []
     client.create(b"/t/x")
     assert client.tree.reapable(9_999) == []
+
+
+def test_many_long_ttls_delay_no_short_one(client):
+    """The leader checks a part of them at a time, and gets through all."""
+    tree, tracker = client.tree, SessionTracker(ServiceSettings())
+    for number in range(2_500):
+        client.write(wire.create(b"/k%d" % number, flags=5, ttl_ms=3_600_000))
+    client.write(wire.create(b"/t", flags=5, ttl_ms=500))
+    tracker.lead(tree, 0, 1)
+    found = []
+    for now_ms in range(100, 500, 100):
+        tracker.listen(now_ms, client.time_ms + 3_600_001)
+        found += [run.paths for run in tracker.proposals(tree, now_ms) if isinstance(run, Reap)]
+    assert [(b"/t" in it, len(it) - 1) for it in found] == [(True, n) for n in (1000, 1000, 500, 0)]
 
 
 @pytest.mark.parametrize(

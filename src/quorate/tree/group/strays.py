@@ -61,7 +61,7 @@ def replace(state: State, path: bytes, new: Znode) -> None:
     new.children, new.folded = old.children, old.folded
     state.znodes.loose[path] = new
     state.size_bytes += footprint_bytes(path, new) - footprint_bytes(path, old)
-    state.containers.pop(path, None)
+    state.drop_container(path)
     if old.ephemeral_owner > 0:
         state.sessions[old.ephemeral_owner].disown(path)
     elif state.objects.pop(path, None) is not None:
@@ -72,7 +72,7 @@ def replace(state: State, path: bytes, new: Znode) -> None:
     elif isinstance(new, ObjectZnode):
         state.objects[path], state.replaced[path] = new, None
     elif new.ephemeral_owner:
-        state.containers[path] = None
+        state.add_container(path, new.ephemeral_owner)
     state.update_accounting()
 
 
