@@ -35,12 +35,18 @@ _READS: Final = (
 )
 
 
+@lru_cache(maxsize=256)
+def _instructions(code: CodeType) -> tuple[dis.Instruction, ...]:
+    """Disassembling is most of the time that a worker takes to check its classes."""
+    return tuple(dis.get_instructions(code))
+
+
 def suspends(function: Callable[..., Any]) -> bool:
     """Whether an ``async`` function may suspend: it awaits, or its bytecode cannot be inspected."""
     code = getattr(function, "__code__", None)
     if code is None or hasattr(function, "__wrapped__"):
         return True
-    return any(each.opname in _SUSPENDS for each in dis.get_instructions(code))
+    return any(each.opname in _SUSPENDS for each in _instructions(code))
 
 
 def is_getter(function: Callable[..., Any], fields: set[str]) -> bool:
@@ -79,7 +85,7 @@ def _attributes_of_arguments(codes: list[CodeType]) -> list[str]:
     return [
         second.argval
         for code in codes
-        for first, second in pairwise(dis.get_instructions(code))
+        for first, second in pairwise(_instructions(code))
         if second.opname in _ATTRIBUTES and first.argrepr.rpartition(" ")[2] in arguments
     ]
 
@@ -99,7 +105,7 @@ def private_names(codes: list[CodeType]) -> frozenset[str]:
 def called_names(codes: list[CodeType]) -> frozenset[str]:
     """The attributes that some code reads, except those of ``self`` and of its fields."""
     names, is_own = set(), False
-    for each in (it for code in codes for it in dis.get_instructions(code)):
+    for each in (it for code in codes for it in _instructions(code)):
         if each.opname not in _ATTRIBUTES:
             is_own = each.argrepr.rpartition(" ")[2] == "self"
         elif is_own:
@@ -119,7 +125,7 @@ def changed_paths(code: CodeType, mutators: frozenset[str]) -> frozenset[Path]:
     arguments = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
     variables: dict[str, Path | None] = dict.fromkeys((*arguments, *code.co_freevars), ())
     changed, stack = set[Path | None](), list[Path | None]()
-    for each, following in pairwise(dis.get_instructions(code)):
+    for each, following in pairwise(_instructions(code)):
         name, value = each.opname, each.argval
         stack[:0] = [None] * (_OPERANDS_MAX - len(stack))
         top, size = stack[-1], len(stack) + dis.stack_effect(each.opcode, each.arg, jump=False)

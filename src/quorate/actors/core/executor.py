@@ -208,9 +208,9 @@ class Executor:
 
     def _encode_messages(self, run: MethodRun) -> Steps[list[tuple[Actor, bytes]]]:
         hold, messages = self._hold, []
-        for each in run.sends:
+        for each, letter in [(it, it.letter(hold.host)) for it in run.sends]:  # all of one date
             cls, key = each.cls, each.key
             partitions = yield from hold.store.prepare(cls.name, hold.settings.partitions, cls)
             receiver = Actor(cls.name, partition_of(key, partitions), key)
-            messages.append((receiver, each.letter(hold.host)))
+            messages.append((receiver, letter))
         return messages

@@ -37,7 +37,7 @@ GROUP = Group("actors", workload="actors", faults=("none",))
 _SOURCE: Final = "documentation: actors"
 
 
-def _save_apart(
+def save_apart(
     commit: Any,
     hold: Hold,
     parts: Sequence[Request[Any]],
@@ -88,13 +88,13 @@ def drops_unknown_fields(original: Any, self: ActorClass, it: Any, _kept: Any, *
 @GROUP.mutant(Hold, "commit", _SOURCE)
 def deletes_a_message_after_its_save(original: Any, self: Hold, parts: Any) -> Steps[Any]:
     """The save of a message's command deletes the message."""
-    return _save_apart(original, self, parts, lambda path: "/inbox/" in path and path[-1] != "-")
+    return save_apart(original, self, parts, lambda path: "/inbox/" in path and path[-1] != "-")
 
 
 @GROUP.mutant(Hold, "commit", _SOURCE)
 def sets_an_alarm_after_its_save(original: Any, self: Hold, parts: Any) -> Steps[Any]:
     """The save of a reminder creates its alarm."""
-    return _save_apart(original, self, parts, lambda path: "/alarms/" in path)
+    return save_apart(original, self, parts, lambda path: "/alarms/" in path)
 
 
 # ---- repeated calls ------------------------------------------------------------------------------

@@ -38,6 +38,7 @@ _MODULES = (
     "objects",
     "actors",
     "actor_drivers",
+    "actor_requests",
     "merging",
     "feeds",
     "recipes",

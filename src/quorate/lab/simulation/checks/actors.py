@@ -19,7 +19,7 @@ from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import liveness, safety
 from quorate.lab.simulation.world import World
 from quorate.protocol import actor_records as records
-from quorate.protocol.actor_layout import Actor, folder_of, partition_of
+from quorate.protocol.actor_layout import Actor, delayed_until, folder_of, partition_of
 from quorate.protocol.actor_records import Letter, Record, State
 from quorate.tree.tree import Tree
 
@@ -52,6 +52,9 @@ class Order:
         reads: the accounts whose query it awaits.
         owed: of a query, the entries that somebody knew of when it began.
         has_happened: what its caller was told; None: nothing, or that the outcome is unknown.
+        has_key: it has an idempotency key, and any process may repeat it.
+        answer: of such an order, the first result or refusal that a caller has got.
+        is_delayed: its messages have a delay.
     """
 
     entry: int
@@ -66,6 +69,9 @@ class Order:
     must_fail: bool = False
     has_happened: bool | None = None
     ended_us: int = 0
+    has_key: bool = False
+    answer: str = ""
+    is_delayed: bool = False
 
     def __str__(self) -> str:
         return f"{self.verb} {self.key} of {self.client} (entry {self.entry})"
@@ -96,6 +102,8 @@ class ActorChecker:
         self._holds: dict[int, dict[bytes, int]] = defaultdict(dict)  # fences, by partition
         self._accounts = {key: kind.cls() for key in ACCOUNTS}
         self._due_ms: dict[str, int] = {}  # of the reminders
+        self._delayed_ms: dict[int, int] = {}  # by entry, the earliest date that a sender has meant
+        self._call_ids: dict[int, str] = {}  # by entry
         self._saved: set[int] = set()
         self._known: dict[str, set[int]] = {key: set() for key in ACCOUNTS}
         self._shown: list[tuple[Order, list[int]]] = []
@@ -111,8 +119,9 @@ class ActorChecker:
         return [key for key, account in self._accounts.items() if account.entries]
 
     def last_due_ms(self) -> int:
-        """When the last reminder is due."""
-        return max(self._due_ms.values(), default=0)
+        """When the last reminder or delayed message is due."""
+        names = [path.rpartition(b"/")[2].decode() for path, _ in self._znodes("inbox")]
+        return max([0, *self._due_ms.values(), *map(delayed_until, names)])
 
     def _order_of(self, entry: int) -> Order:
         return self.orders[entry // LEGS_MAX - 1]
@@ -147,6 +156,43 @@ class ActorChecker:
             self._learn(order, order.entry)
             if not self._has_groups:  # a group may apply its part after the answer
                 self.answered_calls_are_saved(order)
+
+    def end_attempt(self, order: Order, outcome: Any, *, is_declined: bool) -> None:
+        """The same for an order with a key. Any other error says nothing of its other attempts."""
+        if is_declined or not isinstance(outcome, Exception):
+            self.repeats_get_the_first_answer(order, repr(outcome))
+            if not order.answer:
+                order.answer = repr(outcome)
+                self.end(order, outcome)
+
+    def on_delayed(self, entry: int, due_ms: int) -> None:
+        """Note that a message is sent with a delay. A run or a repeat may do so again."""
+        self._delayed_ms[entry] = min(self._delayed_ms.get(entry, due_ms), due_ms)
+
+    def is_watched(self, entry: int) -> bool:
+        """Whether ``on_deposit`` has anything to check."""
+        return entry in self._delayed_ms or self._order_of(entry).has_key
+
+    def on_deposit(self, entry: int, call_id: str, date_ms: int) -> None:
+        """Note a run, with the latest date that its worker's clock has shown."""
+        self.no_delayed_message_is_early(entry, self._delayed_ms.get(entry, 0) - date_ms)
+        if self._order_of(entry).has_key:
+            self.one_key_gives_one_id(entry, self._call_ids.setdefault(entry, call_id), call_id)
+
+    @safety(_SOURCE)
+    def repeats_get_the_first_answer(self, order: Order, answer: str) -> str | None:
+        """All calls with one idempotency key that return or are refused get the same answer."""
+        return None if order.answer in ("", answer) else f"{order}: {order.answer}, then {answer}"
+
+    @safety(_SOURCE)
+    def one_key_gives_one_id(self, entry: int, first: str, now: str) -> str | None:
+        """All runs for one idempotency key have one ``this_call().id``, as have their callees."""
+        return None if first == now else f"{entry} has run as {first}, and now as {now}"
+
+    @safety(_SOURCE)
+    def no_delayed_message_is_early(self, entry: int, early_ms: int) -> str | None:
+        """A delayed message runs only after its worker's clock has shown its date."""
+        return f"{entry} runs {early_ms} ms early" if early_ms > 0 else None
 
     def _learn(self, order: Order, entry: int) -> None:
         if order.verb != "set":  # queries lag behind an operator's write until the next save
@@ -222,6 +268,8 @@ class ActorChecker:
         self.no_save_is_lost(key, old.entries, new.entries)
         self.no_field_is_lost(key, old.stamp, new.stamp)
         for entry in new.entries[len(old.entries) :]:
+            if self._order_of(entry).has_key:
+                self.one_key_changes_state_once(key, entry)
             self.nothing_is_saved_twice(key, entry)
             self._saved.add(entry)
             self.refused_calls_change_nothing(self._order_of(entry))
@@ -241,6 +289,12 @@ class ActorChecker:
     @safety(_SOURCE)
     def nothing_is_saved_twice(self, key: str, entry: int) -> str | None:
         """The changes of a call, a message or an occurrence of a reminder are saved once."""
+        is_known = entry in self._saved
+        return f"{key} has {entry} twice, by {self._order_of(entry)}" if is_known else None
+
+    @safety(_SOURCE)
+    def one_key_changes_state_once(self, key: str, entry: int) -> str | None:
+        """Calls or messages with one idempotency key are saved once, whoever repeats them."""
         is_known = entry in self._saved
         return f"{key} has {entry} twice, by {self._order_of(entry)}" if is_known else None
 
@@ -337,8 +391,9 @@ class ActorChecker:
     ) -> str | None:
         """A saved message or reminder runs, unless it is replaced or is set aside in ``failed``."""
         owed = [order.entry] if order.is_mail and order.has_happened else []
-        is_void = order.key in stopped or self._accounts[order.key].promised != order.entry
-        if order.entry in self._saved and not (order.verb == "promise" and is_void):
+        is_replaced = order.verb == "promise" and self._accounts[order.key].promised != order.entry
+        is_void = is_replaced or (order.key in stopped and order.verb in ("promise", "plan"))
+        if order.entry in self._saved and not is_void:
             owed += order.entries(is_later=True)
         lost = [entry for entry in owed if entry not in self._saved and entry not in aside]
         return f"{lost} of {order} has never run" if lost else None
@@ -362,6 +417,8 @@ class ActorChecker:
         """The messages of one sender to one actor run in the order in which they were saved."""
         for first, second in combinations(self._accounts[key].entries, 2):
             one, other = self._order_of(first), self._order_of(second)
+            if one.is_delayed or other.is_delayed:
+                continue
             if one.verb == other.verb == "post" and first % LEGS_MAX and second % LEGS_MAX:
                 sent = self._accounts[one.key].entries.index
                 is_late = one.key == other.key and (sent(one.entry), first) > (

@@ -19,7 +19,12 @@ from quorate.lab.simulation.world import Rng
 _SHARES = {"cells": 12, "tree": 4, "locks": 2}
 """Seeds per round; other workloads get one. All stand on consensus, and ``cells`` is cheapest."""
 
-_IN_PLACE_OF_CELLS = {3: "feeds", 9: "feeds-in-groups"}
+_IN_PLACE_OF_CELLS = {
+    2: "idempotency",
+    3: "feeds",
+    4: "idempotency-in-groups",
+    9: "feeds-in-groups",
+}
 """These take such places in the round, so that all other seeds keep their workloads."""
 
 _NAMES = [name for name in workload_names() if name not in _IN_PLACE_OF_CELLS.values()]

@@ -34,6 +34,10 @@ _WORKLOADS: dict[str, tuple[str, str]] = {
         "actors.workload:ActorsWorkload",
         "workers and callers of actors: a bank, messages and reminders",
     ),
+    "idempotency": (
+        "actors.workload:IdempotencyWorkload",
+        "the same bank: requests with idempotency keys, delayed messages and named reminders",
+    ),
     "merging": (
         "merging:MergingWorkload",
         "replicas of a merging value: updates, relays and a seal",
@@ -59,6 +63,10 @@ _WORKLOADS: dict[str, tuple[str, str]] = {
     "actors-in-groups": (
         "actors.workload:ActorsInGroupsWorkload",
         "several clusters: the bank of actors",
+    ),
+    "idempotency-in-groups": (
+        "actors.workload:IdempotencyInGroupsWorkload",
+        "several clusters: the same, with idempotency keys",
     ),
     "lost-groups": (
         "groups.lost_groups:LostGroupsWorkload",

@@ -29,6 +29,12 @@ class Outside(Protocol):
     def on_reminded(self, due_ms: int) -> None:
         """A reminder runs that was promised for this date."""
 
+    def on_delayed(self, entry: int, due_ms: int) -> None:
+        """The message that makes an entry is about to be sent, for this date."""
+
+    def on_deposit(self, entry: int, call_id: str) -> None:
+        """A deposit runs."""
+
 
 OUTSIDE: Final[ContextVar[Outside]] = ContextVar("the process of a simulated worker")
 
@@ -64,13 +70,17 @@ class AccountV1:
         return self.entries, this_call().fence
 
     @command
-    async def deposit(self, entry: int, fails: bool = False, down_until_ms: int = 0) -> None:
-        """Add one. It never suspends, so it shares its save with others."""
+    async def deposit(
+        self, entry: int, fails: bool = False, down_until_ms: int = 0, poor_until_ms: int = 0
+    ) -> int:
+        """Add one, and count the entries. It never suspends, so it shares its save with others."""
         self._book(entry, 1)
-        if asyncio.get_running_loop().time() * 1_000 < down_until_ms:
+        OUTSIDE.get().on_deposit(entry, this_call().id)
+        if (now_ms := asyncio.get_running_loop().time() * 1_000) < down_until_ms:
             raise Hiccup
-        if fails:
+        if fails or now_ms < poor_until_ms:
             raise Declined("after a change")
+        return len(self.entries)
 
     @command
     async def poison(self, entry: int) -> None:
@@ -106,11 +116,16 @@ class AccountV1:
             await asyncio.sleep(think_ms / 1_000)
 
     @command
-    async def post(self, entry: int, to: list[str], fails: bool, down_until_ms: int) -> None:
+    async def post(
+        self, entry: int, to: list[str], fails: bool, down_until_ms: int, delay_ms: int = 0
+    ) -> None:
         """Pay one to each account by a message. The others must wait behind the first."""
         self._book(entry, -len(to))
         for leg, key in enumerate(to, 1):
-            send(actor(key, AccountV1).deposit, entry + leg, False, down_until_ms * (leg == 1))
+            if delay_ms:
+                OUTSIDE.get().on_delayed(entry + leg, _ms(this_call().date) + delay_ms)
+            receiver = actor(key, AccountV1, delay_ms=delay_ms)
+            send(receiver.deposit, entry + leg, False, down_until_ms * (leg == 1))
         if fails:
             raise Declined("after its messages")
 
@@ -133,6 +148,29 @@ class AccountV1:
         self._book(self.promised + 1 + earlier, 0)
         if 1 < self.times <= earlier + 1:
             forget(self.keep)
+
+    @command
+    async def plan(self, entry: int, after_ms: int, times: int) -> None:
+        """Make each of the following entries later, by a reminder of its own."""
+        self._book(entry, 0)
+        date_ms = _ms(this_call().date)
+        for leg in range(1, times + 1):
+            due_ms = date_ms + (span_ms := after_ms + leg % 2 * PERIOD_MS)
+            remind(self.fulfil, entry + leg, due_ms, name=f"leg/{entry + leg}", after_ms=span_ms)
+        remind(self.urge, entry + 1, name=f"urge/{entry + 1}", after_ms=after_ms + 2 * PERIOD_MS)
+
+    @command
+    async def fulfil(self, entry: int, due_ms: int) -> None:
+        """One of those reminders."""
+        OUTSIDE.get().on_reminded(due_ms)
+        self._book(entry, 0)
+        forget(f"urge/{entry}")
+
+    @command
+    async def urge(self, entry: int) -> None:
+        """The save of the entry has removed this reminder; if not, the entry is made twice."""
+        if entry in self.entries:
+            self._book(entry, 0)
 
 
 @dataclass

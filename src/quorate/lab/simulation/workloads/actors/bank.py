@@ -17,12 +17,12 @@ from quorate.actors.classes import ActorClass
 from quorate.actors.serving import Worker
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Stage as HoldStage
-from quorate.errors import DidNotHappen, QuorateError
+from quorate.errors import DidNotHappen, QuorateError, UsageError
 from quorate.lab.simulation.checks.actors import STALL_US, ActorChecker, Order
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.sockets import Route, Sockets
 from quorate.lab.simulation.scenario import Step
-from quorate.lab.simulation.workloads.actors.account import Account
+from quorate.lab.simulation.workloads.actors.account import Account, Declined, Hiccup
 from quorate.lab.simulation.workloads.actors.connections import NEVER_US, Listeners
 from quorate.lab.simulation.workloads.actors.process import ActorProcess
 from quorate.lab.simulation.workloads.actors.steps import ORDERS, STEPS
@@ -61,7 +61,8 @@ class Bank:
         self._end_us = stage.scenario.duration_us
         self._options: dict[int, dict[str, int]] = {}  # of each client's next process
         self._processes: dict[int, ActorProcess] = {}
-        self._unanswered: dict[Order, ActorProcess] = {}
+        self._unanswered: list[tuple[Order, ActorProcess]] = []
+        self._keyed: dict[str, Order] = {}  # by their steps, which their repeats have too
         self._is_calm, self._is_synced = not stage.scenario.actions, False
         self._ending, self._left = self._end(), "the faults have not ended"
 
@@ -95,7 +96,7 @@ class Bank:
         if parsed.verb == "settings":
             self._options[step.client] = parsed.options
         process = self._process(step.client)
-        self._is_calm &= parsed.verb != "poison" and "patience" not in parsed.options
+        self._is_calm &= parsed.verb != "poison" and not {"patience", "key"} & set(parsed.options)
         if parsed.verb in ORDERS:
             process.spawn(self._order, process, parsed)
         elif parsed.verb == "depose":
@@ -106,8 +107,11 @@ class Bank:
     async def _order(self, process: ActorProcess, step: ParsedStep) -> None:
         if not process.is_up:
             return
-        order = self.checker.begin(process.name, step.verb, step.name)
-        self._unanswered[order] = process
+        order = self._keyed.get(str(step)) or self.checker.begin(process.name, step.verb, step.name)
+        if "key" in step.options:
+            self._counts["keyed_repeats"] += str(step) in self._keyed
+            self._keyed[str(step)] = order
+        self._unanswered.append((order, process))
         try:
             if step.verb == "set":
                 outcome = await tamper(process.client, order, self.checker)
@@ -115,9 +119,9 @@ class Bank:
                 outcome = await call(process, order, step)
         except Exception as error:
             outcome = error
-            if not isinstance(error, QuorateError):
+            if not isinstance(error, (QuorateError, Hiccup)) or type(error) is UsageError:
                 self.on_failure(f"{order} has raised", error)
-        del self._unanswered[order]
+        self._unanswered.remove((order, process))
         self._on_outcome(order, outcome, is_closed=process.is_closing)
 
     def _holder_of(self, key: str) -> tuple[ActorProcess | None, str, int]:
@@ -165,7 +169,10 @@ class Bank:
         )
         self._counts[name] += 1
         self.report(order.client, f"{order}: {error or name}")
-        self.checker.end(order, outcome)
+        if order.has_key:
+            self.checker.end_attempt(order, outcome, is_declined=isinstance(error, Declined))
+        else:
+            self.checker.end(order, outcome)
         if self._is_calm and not is_closed and order.verb != "set":
             took_us = self.world.now_us - max(order.began_us, self.ready_us or self.world.now_us)
             self.checker.drains_disturb_nobody(order, took_us, None if order.must_fail else error)
@@ -221,7 +228,7 @@ class Bank:
             for process in self._processes.values():
                 if (left_ms := due_ms - process.host.date_ms()) > SOON_MS:
                     process.host.ahead_ms += left_ms
-            waiting = self._unanswered.items()
+            waiting = self._unanswered
             left = [f"{order} has no answer" for order, it in waiting if it.died_us is None]
             processes = self._processes.values()
             left += [f"{it.name} is not back" for it in processes if not it.is_up or it.stopping_us]

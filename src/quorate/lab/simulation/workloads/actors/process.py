@@ -154,6 +154,15 @@ class ActorProcess(ClientProcess):
         self._latest_date_ms = max(self._latest_date_ms, date_ms := read_ms())
         return date_ms
 
+    def on_delayed(self, entry: int, due_ms: int) -> None:
+        """Note the date of a delayed message."""
+        self._bank.checker.on_delayed(entry, due_ms)
+
+    def on_deposit(self, entry: int, call_id: str) -> None:
+        """Check a run of a deposit, outside its method, which would catch a violation."""
+        if (checker := self._bank.checker).is_watched(entry):
+            self.world.after(0, partial(checker.on_deposit, entry, call_id, self._latest_date_ms))
+
     def on_reminded(self, due_ms: int) -> None:
         """Check a reminder. The clock may have been set back since it was found due."""
         check = self._bank.checker.no_reminder_is_early

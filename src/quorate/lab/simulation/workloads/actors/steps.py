@@ -10,7 +10,7 @@ from quorate.lab.simulation.workloads.syntax import Syntax, at_least
 
 PROCESS_FAULTS: Final = ("kill", "crash", "pause", "cut", "stall", "deafen", "lag", "reset")
 CONNECTION_FAULTS: Final = ("delay", "mute", "drop", "strand", "sever")
-ORDERS: Final = ("get", "deposit", "transfer", "audit", "post", "promise", "poison", "set")
+ORDERS: Final = ("get", "deposit", "transfer", "audit", "post", "promise", "plan", "poison", "set")
 
 _SEVERAL: Final = "KEY KEY" + " KEY?" * (LEGS_MAX - 2)
 
@@ -25,17 +25,18 @@ STEPS: Final = Syntax(
     {
         "settings": "timeout= hangup= request= patience= idle= quiet= entry= caller old port",
         **dict.fromkeys(("get", "set", "depose"), "KEY"),
-        "deposit": "KEY down= fail mail",
-        "transfer": f"{_SEVERAL} think= nested fail mail",
+        "deposit": "KEY down= poor= fail mail delay= key=",
+        "transfer": f"{_SEVERAL} think= nested fail mail key=",
         "audit": f"{_SEVERAL} think= mail",
-        "post": f"{_SEVERAL} down= fail mail",
-        "promise": "KEY after= times= mail",
-        "poison": "KEY mail",
+        "post": f"{_SEVERAL} down= fail mail delay= key=",
+        **dict.fromkeys(("promise", "plan"), "KEY after= times= mail key="),
+        "poison": "KEY mail key=",
         "clock": "KEY? ahead= behind=",
         **dict.fromkeys(("term", *PROCESS_FAULTS, *CONNECTION_FAULTS), "KEY? for="),
         "lag": "KEY? for= by=",
     },
     KEY="|".join(ACCOUNTS),
+    key=parse_whole,
     **dict.fromkeys(("times", "entry"), _parse_count),
     **dict.fromkeys(("timeout", "request", "patience", "idle", "quiet"), at_least("1ms")),
     **dict.fromkeys(

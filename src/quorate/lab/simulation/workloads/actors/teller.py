@@ -22,8 +22,18 @@ PATIENCE_US: Final = 600 * SECOND
 async def call(process: ActorProcess, order: Order, step: ParsedStep) -> object:
     """Call the method that a step names, or send it as a message; return the result."""
     timeout_ms = process.options.get("patience", PATIENCE_US) // MS
-    account = process.client.actor(order.key, Account, timeout_ms=timeout_ms)
-    method, arguments = getattr(account, step.verb), _prepare(order, step)
+    arguments, delay_ms = _prepare(order, step), 0
+    if order.is_mail and step.verb == "deposit" and order.is_delayed:
+        delay_ms = step.options["delay"] // MS
+        process.on_delayed(order.entry, process.host.date_ms() + delay_ms)
+    account = process.client.actor(
+        order.key,
+        Account,
+        timeout_ms=timeout_ms,
+        idempotency_key=f"order {order.entry}" if order.has_key else None,
+        delay_ms=delay_ms,
+    )
+    method = getattr(account, step.verb)
     return await (process.client.send(method, *arguments) if order.is_mail else method(*arguments))
 
 
@@ -32,11 +42,14 @@ def _prepare(order: Order, step: ParsedStep) -> tuple[Any, ...]:
     (key, *to), options, entry = step.names, step.options, order.entry
     fails, is_nested = "fail" in options, "nested" in options
     order.is_mail, order.must_fail = "mail" in options, fails
+    order.has_key, order.is_delayed = "key" in options, options.get("delay", 0) >= MS
     down_ms = (order.began_us + options["down"]) // MS if "down" in options else 0
     if step.verb == "get":
         return ()
     if step.verb == "deposit":
         order.legs = [Leg(key, 1)]
+        if order.has_key and not order.is_mail:
+            return entry, fails, down_ms, (order.began_us + options.get("poor", 0)) // MS
         return entry, fails, down_ms if order.is_mail else 0
     if step.verb == "poison":
         order.legs, order.must_fail = [Leg(key, 1)], True
@@ -44,13 +57,13 @@ def _prepare(order: Order, step: ParsedStep) -> tuple[Any, ...]:
     if step.verb == "audit":
         order.legs, order.reads = [Leg(key, 0)], to
         return entry, to, options.get("think", 0) // MS
-    if step.verb == "promise":
+    if step.verb in ("promise", "plan"):
         times = options.get("times", 1)
         order.legs = [Leg(key, 0)] + [Leg(key, 0, is_later=True)] * times
         return entry, options.get("after", 0) // MS, times
     order.legs = [Leg(key, -len(to)), *(Leg(it, 1, step.verb == "post") for it in to)]
     if step.verb == "post":
-        return entry, to, fails, down_ms
+        return entry, to, fails, down_ms, options.get("delay", 0) // MS
     if key in to or (is_nested and len(set(to)) < len(to)):
         # As a message, a cycle would wait for better code for ever.
         order.must_fail, order.is_mail = True, False

@@ -10,12 +10,13 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
-from quorate.lab.simulation.faults.draft import SECOND
+from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.scenario import Step
 from quorate.lab.simulation.workloads.actors.bank import Bank
 from quorate.lab.simulation.workloads.actors.plan import BankPlan
+from quorate.lab.simulation.workloads.actors.repeats import RepeatsPlan
 from quorate.lab.simulation.workloads.actors.steps import STEPS
 from quorate.lab.simulation.workloads.groups.programs import Program
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
@@ -118,6 +119,20 @@ class ActorsInGroupsWorkload(GroupsWorkload):
 
     def counters(self) -> dict[str, int]:
         return self._bank.counters()
+
+
+class IdempotencyWorkload(ActorsWorkload):
+    """The bank on one cluster, with repeated requests, delayed messages and named reminders."""
+
+    usual_duration_us = 1_500 * MS
+    plan = staticmethod(RepeatsPlan.draw_steps)
+
+
+class IdempotencyInGroupsWorkload(ActorsInGroupsWorkload):
+    """The same in groups."""
+
+    usual_duration_us = 1_500 * MS
+    plan = staticmethod(RepeatsPlan.draw_steps)
 
 
 def _with_short_sessions(settings: ServerSettings) -> ServerSettings:
