@@ -39,6 +39,10 @@ class Till:
         quorate.remind(self.count, after_ms=after_ms, every_ms=3_600_000)
 
     @quorate.command
+    async def plan_adding(self, name: str, amount: int) -> None:
+        quorate.remind(self.add, amount, name=name, after_ms=3_600_000)
+
+    @quorate.command
     async def count(self) -> None:
         self.cash += 100
 

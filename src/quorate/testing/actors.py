@@ -18,13 +18,14 @@ from quorate.actors.core.partition import Partition
 from quorate.actors.core.wakeups import PAUSE_MS_MIN
 from quorate.actors.instance import Instance, Kind
 from quorate.actors.serving import Worker, worker
-from quorate.client import Client, connect
+from quorate.client import Client, NoNode, connect
 from quorate.client.actor_host import DriverHost, host_of
 from quorate.client.address import Duration, from_timedelta, positive
 from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.receipts import KEEP_MS
 from quorate.client.core.cluster_date import ClusterDate
 from quorate.errors import QuorateError, UsageError
-from quorate.protocol.actor_layout import Actor, folder_of, owners_of
+from quorate.protocol.actor_layout import RECEIPTS, Actor, folder_of, owners_of
 from quorate.protocol.actor_records import State
 
 TRIES: Final = 5
@@ -92,12 +93,14 @@ class Actors:
         await self._start()
 
     async def settle(self, *, timeout_ms: Duration = TIMEOUT_MS) -> None:
-        """Wait until no message and no due reminder is left. Raises as ``advance`` does."""
+        """Wait until no message or reminder is due. Raises as ``advance`` does."""
         __tracebackhide__ = True
         await self.advance(0, timeout_ms=timeout_ms)
 
     async def advance(self, ms: Duration, *, timeout_ms: Duration = TIMEOUT_MS) -> None:
-        """Move the date on, and run each reminder at its date, with the messages that follow.
+        """Move the date on, and run each reminder and delayed message at its date.
+
+        The messages that follow run too, and idempotency keys whose time is over are forgotten.
 
         Raises:
             AssertionError: a message or a reminder keeps failing, or the work has not ended after
@@ -113,10 +116,13 @@ class Actors:
         if not self.workers or self._calendar.held_ms:
             raise UsageError("use advance and settle within `async with`, and one at a time")
         self._calendar.hold(self.workers[0].core.host.date_ms())
-        until_ms = self._calendar.held_ms + round(given)
+        began_ms = self._calendar.held_ms
+        until_ms = began_ms + round(given)
         try:
             async with asyncio.timeout(timeout_ms / 1000):
+                receipts = await self._receipts() if given else []
                 await self._run(until_ms)
+                await self._expire(receipts, began_ms)
         except TimeoutError:
             left_ms = until_ms - self._calendar.held_ms
             reason = f"{left_ms:,} ms are left to advance" if left_ms > 0 else "it may never end"
@@ -126,6 +132,27 @@ class Actors:
             ) from None
         finally:
             self._calendar.release()
+
+    # ---- idempotency keys, whose TTLs do not follow the date -----------------------------------
+
+    async def _receipts(self) -> list[str]:
+        async def listed(folder: str) -> list[str]:
+            try:
+                return [f"{folder}/{name}" for name in await self.client.children(folder)]
+            except NoNode:
+                return []
+
+        folders = [folder_of(it.code.name, it.number, RECEIPTS) for it in self._held()]
+        return [path for paths in await asyncio.gather(*map(listed, folders)) for path in paths]
+
+    async def _expire(self, receipts: list[str], began_ms: int) -> None:
+        """Delete those that ``advance`` has first seen long enough ago."""
+        seen = self._calendar.receipts
+        for path in receipts:
+            if seen.setdefault(path, began_ms) + KEEP_MS < self._calendar.held_ms:
+                del seen[path]
+                with suppress(NoNode):
+                    await self.client.delete(path)
 
     # ---- workers -------------------------------------------------------------------------------
 
@@ -240,11 +267,12 @@ class Actors:
 
 
 class _Calendar:
-    """The date of some clients."""
+    """The date of some clients, and that of each receipt of an idempotency key, by its path."""
 
     def __init__(self) -> None:
         self.hosts: list[DriverHost] = []
         self.ahead_ms = self.held_ms = 0
+        self.receipts: dict[str, int] = {}
 
     def add(self, host: DriverHost) -> None:
         self.hosts.append(host)

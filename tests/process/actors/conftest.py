@@ -1,8 +1,12 @@
 """Lets ``quorate_actors`` run on the shared node."""
 
-from types import SimpleNamespace
+from typing import NamedTuple
 
 import pytest
+
+
+class _SharedNode(NamedTuple):
+    hosts: str
 
 
 @pytest.fixture
@@ -10,4 +14,4 @@ def quorate_server(request, hosts):
     """The plugin's own server only for a test whose mark gives it settings."""
     if request.node.get_closest_marker("quorate_server"):
         return request.getfixturevalue("quorate_server")
-    return SimpleNamespace(hosts=hosts)
+    return _SharedNode(hosts)

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from datetime import timedelta
 from decimal import Decimal
 
 import pytest
@@ -84,6 +85,66 @@ async def test_dropping_a_stuck_message_frees_those_behind_it(quorate_actors, ru
         await run("drop", stuck["name"])
         await actors.settle()
         assert await till.get() == 1
+
+
+async def test_an_actor_is_called_listed_shown_and_deleted(quorate_actors, run):
+    """The command and a program share idempotency keys, and hostile text stays text."""
+    odd = "b\x1b[2J\n"
+    async with quorate_actors([Till]) as actors:
+        assert await actors.client.actor("ann", Till, idempotency_key="k").add(5) == 5
+        for words in (["5"], ["amount=5"]):
+            assert (
+                await run("call", "Till", "ann", "add", *words, "--idempotency-key", "k") == "5\n"
+            )
+        assert (await run("call", "Till", odd, "add", "-2", "--json"))["result"] == -2
+        assert await run("call", "Till", "ann", "plan_adding", odd, "7") == ""
+        assert await run("call", "Till", "ann", "get") == "5\n"
+        for error, text, words in [
+            (quorate.Refused, r"raised Empty\(6\)", ["take", "6"]),
+            (quorate.CallFailed, "no command 'ad'", ["ad"]),
+            (quorate.CallFailed, "do not fit", ["add", "five"]),
+            (UsageError, "already used", ["add", "6", "--idempotency-key", "k"]),
+            (UsageError, "no option", ["jam", "--idempotency_key", "k"]),
+            (UsageError, "not the name", [".delete"]),
+        ]:
+            with pytest.raises(error, match=text):
+                await run("call", "Till", "ann", *words)
+
+        assert await run("keys", "Till") == "ann\nb\\x1b[2J\\n\n"
+        assert (await run("keys", "Till", "--prefix", "b", "--json"))["keys"] == [odd]
+        first = await run("keys", "Till", "--limit", "1", "--json")
+        assert (first["keys"], first["more"]) == (["ann"], 1)
+
+        await actors.client.send(actors.client.actor("ann", Till, delay_ms=7_200_000).add, 1)
+        shown = await run("show", "Till", "ann", "--json")
+        reminder, (message,) = shown["reminders"][odd], shown["messages"]
+        assert (reminder["method"], reminder["arguments"]) == ("add", {"amount": 7})
+        assert (message["state"], message["due_ms"] - message["date_ms"]) == ("delayed", 7_200_000)
+        assert all(map(str.isprintable, (await run("show", "Till", "ann")).split("\n")))
+
+        assert "1 waiting" in await run("delete", "Till", "ann")
+        with pytest.raises(QuorateError, match="no saved state"):
+            await run("delete", "Till", "ann")
+        assert (await run("keys", "Till", "--json"))["keys"] == [odd]
+        await run("drop", message["name"])
+        await actors.advance(timedelta(hours=3))
+        assert await actors.client.actor("ann", Till, idempotency_key="k").add(5) == 5
+        assert await actors.client.actor("ann", Till).get() == 0
+    await run("delete", "Till", odd)
+    assert await run("keys", "Till") == "ann\n"
+    with pytest.raises(quorate.TimedOutBefore, match="start one"):
+        await run("call", "Till", "ann", "get", "--timeout", "50ms")
+
+
+async def test_the_fixture_runs_delayed_messages_and_ends_idempotency_keys(quorate_actors):
+    """Each at its date."""
+    async with quorate_actors([Till]) as actors:
+        keyed = actors.client.actor("ann", Till, idempotency_key="k")
+        await actors.client.send(actors.client.actor("ann", Till, delay_ms=7_200_000).add, 10)
+        for hours, result, cash in ((1, 1, 1), (22, 1, 11), (2, 1, 11), (0, 12, 12)):
+            assert await keyed.add(1) == result
+            await actors.advance(timedelta(hours=hours))
+            assert await keyed.get() == cash
 
 
 async def test_a_retried_reminder_is_set_again_with_the_acl_of_the_actors(quorate_server, run):

@@ -276,7 +276,17 @@ def test_a_node_answers_its_monitoring(quorate: Installation) -> None:
         assert "Traceback" not in node.log
 
 
-@runs("worker", "actors list", "actors show", "actors failed", "actors retry", "actors drop")
+@runs(
+    "worker",
+    "actors list",
+    "actors show",
+    "actors failed",
+    "actors retry",
+    "actors drop",
+    "actors keys",
+    "actors call",
+    "actors delete",
+)
 def test_actors_are_served_and_inspected(quorate: Installation) -> None:
     """A worker sets a message aside; the commands show, retry and drop it."""
     shutil.copy(ROOT / "tests" / "support" / "till.py", quorate.directory)
@@ -295,6 +305,9 @@ def test_actors_are_served_and_inspected(quorate: Installation) -> None:
         quorate("actors", "drop", wait_until(failed, PATIENCE, "another")[0]["name"], *servers)
         assert quorate.json("actors", "show", "Till", "a", *servers)["state"]["cash"] == 3
         assert "64/64" in quorate("actors", "list", *servers)
+        assert quorate.json("actors", "call", "Till", "b", "add", "2", *servers)["result"] == 2
+        quorate("actors", "delete", "Till", "a", *servers)
+        assert quorate.json("actors", "keys", "Till", *servers)["keys"] == ["b"]
         assert "/actors/Till" in quorate.page(node, "/actors")
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from quorate.actors.core import batch, deadlocks, executor, partition, record, wakeups, worker
 from quorate.cli.dev_authority import DevAuthority
-from quorate.client.core.actors import caller, wire
+from quorate.client.core.actors import caller, receipts, wire
 from quorate.protocol import actor_layout, actor_records
 from quorate.testing import QuorateServer
 from repository.docs.test_readme import WITH_AWAIT, blocks, promised_output
@@ -44,6 +44,8 @@ async with quorate.connect("127.0.0.1:2181") as client:
     await dora.withdraw("DE2", 2)
     await dora.start_saving()
     await dora.stop_saving()
+    await dora.pay_monthly("7", "DE3", 1)
+    await dora.cancel("7")
     print(await dora.worth("CHF"))  # 14.0
     await client.actor("eve", Account).deposit(3)
     print([await client.actor("eve", Account).close() for _ in "12"])  # [3, 0]
@@ -218,6 +220,8 @@ def test_the_reference_has_the_limits_of_the_code() -> None:
         f"{partition.QUEUE_MAX:,} per actor and {worker.QUEUED_BYTES_MAX >> 20} MiB per worker",
         f"one client | {caller.CALLS_MAX:,};",
         f"{record.ANSWER_KEEP_MS // 60_000} minutes or {record.ANSWERS_BYTES_MAX >> 10} KiB",
+        f"| {actor_records.REMINDERS_MAX:,}, with {actor_records.REMINDERS_BYTES_MAX >> 10} KiB",
+        f"kept for {receipts.KEEP_MS // 3_600_000} hours",
         f"up to {batch.BATCH_MAX} of them",
         f"after {wakeups.PAUSE_MS_MIN / 1000} s, doubling up to {wakeups.PAUSE_MS_MAX // 1000} s",
         f"stood still for {deadlocks.PERIOD_MS_MIN} ms",

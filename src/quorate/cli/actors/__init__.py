@@ -1,1 +1,1 @@
-"""``quorate actors`` and ``quorate worker --check``: what the znodes of actors hold."""
+"""``quorate actors`` and ``quorate worker --check``: looking at actors, and changing them."""

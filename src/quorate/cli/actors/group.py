@@ -11,10 +11,12 @@ from typing import Any, Final
 import click
 from msgspec.structs import replace
 
+from quorate.cli.actors import changes
 from quorate.cli.actors.znodes import GARBLED, Mail, Reader
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.columns import Cell, Painted, print_table
-from quorate.cli.options import InOrder, exit_if_unknown, json_option, print_json
+from quorate.cli.options import InOrder, exit_if_unknown, json_option, print_json, read_duration_ms
+from quorate.cli.shell.objects import encode_arguments
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import connect
 from quorate.client.core.actors.store import copyable
@@ -27,16 +29,21 @@ REQUEST_TIMEOUT_MS: Final = 10_000
 MESSAGES_MAX: Final = 100
 _ARGUMENTS_MAX: Final = 60
 
-_HELP: Final = """Show actors, and retry or drop their failed work. It needs no class and no worker.
+_HELP: Final = """Show, call and delete actors, and retry or drop their failed work.
+
+No subcommand needs the classes, and only `call` needs a worker.
 
 \b
 quorate actors list
+quorate actors keys Account --prefix an
 quorate actors show Account ann
+quorate actors call Account ann deposit 5 --idempotency-key order-17
+quorate actors delete Account ann
 quorate actors failed
 quorate actors retry Account-17-f0
 
-Times are local. Exit codes: 0 success; 1 no such class or name, or no node answers; 2 usage error;
-3 a change may or may not have happened.
+Times are local. Exit codes: 0 success; 1 no such class, actor or name, the method has raised, or no
+node or worker answers; 2 usage error; 3 a change may or may not have happened.
 """
 
 Answer = dict[str, Any]
@@ -47,7 +54,9 @@ def command() -> None:
     """Only holds the subcommands."""
 
 
-def _subcommand(name: str, show: Callable[[Answer], None]) -> Callable[[Any], None]:
+def _subcommand(
+    name: str, show: Callable[[Answer], None], **settings: bool
+) -> Callable[[Any], None]:
     """Make a command of a coroutine function that gets a ``Reader`` and returns the JSON."""
 
     def register(work: Callable[..., Awaitable[Answer]]) -> None:
@@ -62,7 +71,7 @@ def _subcommand(name: str, show: Callable[[Answer], None]) -> Callable[[Any], No
                 (print_json if as_json else show)(asyncio.run(ask(**given)))
 
         tls_options(run)
-        made = command.command(name, help=work.__doc__)(
+        made = command.command(name, help=work.__doc__, context_settings=settings)(
             json_option(servers_option(auth_option(run)))
         )
         made.params[:0] = reversed(getattr(work, "__click_params__", []))
@@ -116,16 +125,40 @@ async def _list(reader: Reader) -> Answer:
     return {"classes": [await reader.status(*each) for each in (await reader.classes()).items()]}
 
 
+def _print_keys(answer: Answer) -> None:
+    if answer["keys"]:
+        click.echo("\n".join(map(printable, answer["keys"])))
+    if answer["more"]:
+        click.echo(f"and {answer['more']:,} more", err=True)
+
+
+@_subcommand("keys", _print_keys)
+@click.argument("kind", metavar="CLASS")
+@click.option("--prefix", default="", metavar="TEXT", help="Only the keys that begin with this.")
+@click.option("--limit", type=click.IntRange(0), metavar="COUNT", help="Only the first ones.")
+async def _keys(reader: Reader, kind: str, prefix: str, limit: int | None) -> Answer:
+    """Show the keys of a class's stored actors, sorted, one on each line."""
+    return await reader.keys(kind, prefix, limit)
+
+
+def _shortened(arguments: object) -> str:
+    text = _json(arguments)
+    return text if len(text) <= _ARGUMENTS_MAX else text[: _ARGUMENTS_MAX - 3] + "..."
+
+
 def _print_jobs(jobs: list[Answer]) -> None:
     def row(job: Answer) -> list[Cell]:
-        given = "(reminder)" if job["is_reminder"] else _json(job["arguments"])
+        given = _shortened(job["arguments"])
+        if job["is_reminder"]:
+            given = f"(reminder) {given}" if job["arguments"] else "(reminder)"
+        date_ms = job["due_ms"] or job["date_ms"]
         return [
             job["name"],
             _alarming(job["state"], job["reason"]),
             _json(job["key"]),
             job["method"] or "-",
-            given if len(given) <= _ARGUMENTS_MAX else given[: _ARGUMENTS_MAX - 3] + "...",
-            _date(job["date_ms"]) if job["date_ms"] else "-",
+            given,
+            _date(date_ms) if date_ms else "-",
             job["reason"],
         ]
 
@@ -147,8 +180,11 @@ def _print_actor(it: Answer) -> None:
         print_table(("field", "value"), ([name, _json(each)] for name, each in fields.items()))
     if it["reminders"]:
         click.echo()
-        rows = [[name, _date(at["due_ms"]), _period(at)] for name, at in it["reminders"].items()]
-        print_table(("reminder", "due", "repeats"), rows)
+        rows = [
+            [name, at["method"], _shortened(at["arguments"]), _date(at["due_ms"]), _period(at)]
+            for name, at in it["reminders"].items()
+        ]
+        print_table(("reminder", "method", "arguments", "due", "repeats"), rows)
     if it["messages"]:
         click.echo()
         _print_jobs(it["messages"])
@@ -167,8 +203,6 @@ def _period(reminder: Answer) -> str:
 @click.argument("key")
 async def _show(reader: Reader, kind: str, key: str) -> Answer:
     """Show an actor's saved fields, reminders and messages."""
-    if key.encode(errors="replace").decode() != key:
-        raise UsageError(f"the key {key!r} is not UTF-8")
     return await reader.actor(kind, key, MESSAGES_MAX)
 
 
@@ -187,6 +221,71 @@ async def _failed(reader: Reader, kind: str | None) -> Answer:
 
 
 # ---- changing ----------------------------------------------------------------------------------
+
+
+_timeout_option: Final = click.option(
+    "--timeout",
+    "timeout_ms",
+    default="30s",
+    show_default=True,
+    metavar="TIME",
+    callback=read_duration_ms,
+    help="How long to wait for the actor's worker.",
+)
+
+
+def _print_result(answer: Answer) -> None:
+    if answer["result"] is not None:
+        text = _json(answer["result"])
+        click.echo(text if text.isprintable() else json.dumps(answer["result"]))  # still JSON
+
+
+@_subcommand("call", _print_result, ignore_unknown_options=True)  # for negative numbers
+@click.argument("kind", metavar="CLASS")
+@click.argument("key")
+@click.argument("method")
+@click.argument("words", nargs=-1, metavar="[[NAME=]VALUE]...")
+@click.option("--idempotency-key", metavar="TEXT", help="A repeat with this key does not run.")
+@_timeout_option
+async def _call(
+    reader: Reader, kind: str, key: str, method: str, words: tuple[str, ...], **options: Any
+) -> Answer:
+    """Call a command or query, and print its result as JSON.
+
+    A value is JSON, b:TEXT for bytes, or else text. Give all by position, or all by name.
+    """
+    if not method.isidentifier():
+        raise UsageError(f"{method!r} is not the name of a method")
+    for word in words:  # a misspelt --idempotency-key must not become an argument
+        if word.startswith("--"):
+            raise UsageError(f"there is no option {word}; as a value, write it in JSON's quotes")
+    asked = method.encode() + b" " + encode_arguments(words)
+    if len(asked) > records.ASKED_BYTES_MAX:
+        raise UsageError(f"the arguments have more than {records.ASKED_BYTES_MAX:,} bytes")
+    result = await changes.call(reader.client, await reader.find(kind, key), asked, **options)
+    return {"class": kind, "key": key, "result": result}
+
+
+def _print_deleted(it: Answer) -> None:
+    _say(f"deleted: {it['class']}({it['key']!r})")
+    if it["waiting"] or it["failed"]:
+        _say(
+            f"its messages stay, {it['waiting']:,} waiting and {it['failed']:,} set aside, and one "
+            "that runs makes a new actor; see `quorate actors show` and `drop`"
+        )
+
+
+@_subcommand("delete", _print_deleted)
+@click.argument("kind", metavar="CLASS")
+@click.argument("key")
+@_timeout_option
+async def _delete(reader: Reader, kind: str, key: str, timeout_ms: int) -> Answer:
+    """Delete an actor's fields and reminders. Its messages and idempotency keys stay."""
+    actor = await reader.find(kind, key)
+    waiting, failed = [len(await reader.mail_of(actor, it)) for it in ("inbox", "failed")]
+    if not await changes.delete(reader.client, actor, timeout_ms):
+        raise QuorateError(f"{actor} has no saved state and no reminder; nothing was changed")
+    return {"class": kind, "key": key, "waiting": waiting, "failed": failed}
 
 
 def _print_done(answer: Answer) -> None:
@@ -228,7 +327,7 @@ async def _retry(reader: Reader, names: tuple[str, ...], is_all: bool) -> Answer
         data = records.encode(replace(each.letter, reason=""))
         async with reader.client.transaction() as transaction:
             transaction.delete(each.path)
-            transaction.create(each.actor.path("inbox") + "-", data, sequential=True, acl=acl)
+            transaction.create(each.actor.mail(), data, sequential=True, acl=acl)
 
     garbled = [each.name for each in found if not each.letter]
     return {"retried": await _change_each(mail, move)} | ({"garbled": garbled} if garbled else {})

@@ -115,10 +115,10 @@ class Scan:
                 continue
             actor = str(Actor(kind.name, partition, key))
             tally.records += 1
-            for method, reason in check_record(kind, data):
-                tally.reminders += method is not None
+            for reminder, reason in check_record(kind, data):
+                tally.reminders += reminder is not None
                 if reason:
-                    it = ("record", actor) if method is None else ("reminder", f"{actor}.{method}")
+                    it = ("reminder", f"{actor}.{reminder}") if reminder else ("record", actor)
                     self._on_problem(Problem(*it, key, f"{folder}/{name}", reason))
 
     async def _check_letters(self, kind: ActorClass, partition: int, box: str, what: str) -> int:

@@ -12,19 +12,21 @@ from typing import Any, Final, NamedTuple, TypeVar
 import click
 from msgspec import structs
 
+from quorate.actors.core.record import ANSWER_KEEP_MS
 from quorate.cli.shell.objects import for_json
 from quorate.client import Client, NoAuth, NoNode
+from quorate.client.core.actors.receipts import untyped_arguments
 from quorate.client.core.actors.store import PARTITIONS_MAX
 from quorate.errors import QuorateError, UsageError
 from quorate.objects import codec
-from quorate.objects.value_codec import EXACT, untyped
 from quorate.objects.values import plain
 from quorate.printable import printable
 from quorate.protocol import actor_layout as layout
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import ROOT, Actor, folder_of
-from quorate.protocol.actor_records import Letter, Record
+from quorate.protocol.actor_records import Letter, Record, Reminder
 from quorate.protocol.actor_status import ClassStatus
+from quorate.protocol.job_record import SKEW_MAX_MS
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, queue
 
 T = TypeVar("T")
@@ -48,19 +50,25 @@ class Mail(NamedTuple):
         """``Account-17-f42``. A folder never gives a number twice."""
         return f"{self.actor.kind}-{self.actor.partition}-{self.folder[0]}{self.number}"
 
+    @property
+    def due_ms(self) -> int:
+        """Until when it is delayed; 0 if it has no delay."""
+        return layout.delayed_until(self.path.rpartition("/")[2])
+
     def describe(self) -> dict[str, Any]:
         """For JSON."""
         letter = self.letter or Letter("", b"", 0, GARBLED)
-        state = "set aside" if self.folder == "failed" else "stuck" if letter.reason else "waiting"
+        waits = "delayed" if self.due_ms else "waiting"
+        state = "set aside" if self.folder == "failed" else "stuck" if letter.reason else waits
         return {
             "name": self.name,
             "state": state,
             "class": self.actor.kind,
             "key": self.actor.key,
-            "method": records.method_of(letter.asked),
-            "arguments": _shown(_arguments, letter.asked.partition(b" ")[2]),
+            **_described(letter.asked),
             "is_reminder": letter.reminder is not None,
             "date_ms": letter.sent_ms,
+            "due_ms": self.due_ms or None,
             "reason": letter.reason,
             "path": self.path,
         }
@@ -104,23 +112,61 @@ class Reader:
             stats = await _each(self.client.exists, folders)
             status.add_folders(*(stat.num_children if stat else 0 for stat in stats))
             alarms = await self._children(folder_of(kind, number, "alarms"))
-            status.add_alarms(alarms, time.time_ns() // 1_000_000)
+            status.add_alarms(alarms, _now_ms())
 
         await _each(add, range(partitions))
         status.unheld.sort()
         return asdict(status)
 
+    async def keys(self, kind: str, prefix: str, limit: int | None) -> dict[str, Any]:
+        """The keys of the stored actors, sorted, and whether ``limit`` has left some out."""
+        stored: list[str] = []
+        for number in range((await self.classes(kind))[kind]):
+            names = await self._children(folder_of(kind, number, "state"))
+            keys = [it for it in map(layout.key_of, names) if it is not None]
+            if keys := [it for it in keys if it.startswith(prefix)]:
+                deleted = await self._deleted(kind, number, set(keys))
+                stored += [it for it in keys if it not in deleted]
+        keys = sorted(stored)[:limit]
+        return {"class": kind, "keys": keys, "more": len(stored) - len(keys)}
+
+    async def _deleted(self, kind: str, partition: int, keys: set[str]) -> set[str]:
+        """Those whose records only keep answers. Their alarms are near, so few records are read."""
+        names = await self._children(folder_of(kind, partition, "alarms"))
+        until_ms = _now_ms() + ANSWER_KEEP_MS + SKEW_MAX_MS
+        alarms = filter(None, map(layout.parse_alarm, names))
+
+        async def if_deleted(key: str) -> list[str]:
+            data = await self._data(Actor(kind, partition, key).path("state"))
+            record = Record() if data is None else records.decode(data, Record)
+            return [key] if record and record.state is None and not record.reminders else []
+
+        near = [key for due_ms, key in alarms if due_ms <= until_ms and key in keys]
+        return {key for found in await _each(if_deleted, near) for key in found}
+
+    async def find(self, kind: str, key: str) -> Actor:
+        """An actor with its partition. Raises QuorateError for a wrong key or class."""
+        if key.encode(errors="replace").decode() != key:
+            raise UsageError(f"the key {key!r} is not UTF-8")
+        if len(key.encode()) > layout.KEY_BYTES_MAX:
+            raise UsageError(f"a key has at most {layout.KEY_BYTES_MAX} bytes")
+        return Actor(kind, layout.partition_of(key, (await self.classes(kind))[kind]), key)
+
+    async def mail_of(self, actor: Actor, folder: str) -> list[Mail]:
+        """An actor's znodes in ``inbox`` or ``failed``, unread; delayed ones last, by date."""
+        mail = await self._mail(actor.kind, actor.partition, folder)
+        return sorted((it for it in mail if it.actor == actor), key=lambda it: it.due_ms)
+
     async def actor(self, kind: str, key: str, messages_max: int) -> dict[str, Any]:
         """All that is stored of an actor, with the first of its messages."""
-        actor = Actor(kind, layout.partition_of(key, (await self.classes(kind))[kind]), key)
+        actor = await self.find(kind, key)
         try:
             znode = await self.client.get(actor.path("state"))
         except NoNode:
             znode = None
         record = records.decode(znode.data, Record) if znode else Record()
         state, reminders = (record.state, record.reminders) if record else (None, {})
-        folders = [await self._mail(kind, actor.partition, it) for it in ("failed", "inbox")]
-        failed, waiting = ([each for each in mail if each.actor == actor] for mail in folders)
+        failed, waiting = [await self.mail_of(actor, it) for it in ("failed", "inbox")]
         read = await self._read(failed[:messages_max] + waiting[:messages_max])
         kept = [_shown(_fields, base) for base in state.kept.values()] if state else []
         return {
@@ -133,7 +179,7 @@ class Reader:
             "version": state.version if state else None,
             "state": _shown(_fields, state.base) if state else None,
             "kept": {k: v for part in kept if isinstance(part, dict) for k, v in part.items()},
-            "reminders": {name: structs.asdict(each) for name, each in reminders.items()},
+            "reminders": {name: _reminder(name, each) for name, each in reminders.items()},
             "failed": len(failed),
             "waiting": len(waiting),
             "messages": [each.describe() for each in read],
@@ -145,7 +191,9 @@ class Reader:
         async def of(place: tuple[str, int]) -> list[Mail]:
             mail = await self._mail(*place, "failed")
             inbox = await self._mail(*place, "inbox") if with_stuck else []
-            return mail + list({each.actor: each for each in reversed(inbox)}.values())  # the first
+            firsts = {each.actor: each for each in reversed(inbox) if not each.due_ms}
+            due = [each for each in inbox if 0 < each.due_ms <= _now_ms() + SKEW_MAX_MS]
+            return [*mail, *firsts.values(), *due]
 
         classes = await self.classes(only)
         listed = await _each(of, [(it, n) for it, count in classes.items() for n in range(count)])
@@ -213,10 +261,18 @@ def _fields(base: bytes) -> Any:
     return codec.decode(plain(base))
 
 
-def _arguments(body: bytes) -> Any:
-    if body[:1] != EXACT:
-        return codec.decode(body)
-    return {name: untyped(part) for name, part in codec.decode(body[1:]).items()}
+def _described(asked: bytes) -> dict[str, Any]:
+    arguments = _shown(untyped_arguments, asked.partition(b" ")[2])
+    return {"method": records.method_of(asked), "arguments": arguments}
+
+
+def _reminder(name: str, reminder: Reminder) -> dict[str, Any]:
+    schedule = {key: it for key, it in structs.asdict(reminder).items() if key != "asked"}
+    return schedule | _described(reminder.call(name))
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def _shown(decode: Callable[[bytes], Any], data: bytes) -> Any:

@@ -3,7 +3,7 @@
 Invariants:
     * nothing that would run work again is copied, unless the operator names it
     * no hold is overwritten, and one that would never end is copied only if ``--path`` names it
-    * an actor keeps the answers that it has now, or a repeated call would run twice
+    * an actor keeps the answers and receipts that it has now, or a repeated call would run twice
 """
 
 from __future__ import annotations
@@ -259,7 +259,8 @@ def _is_class(item: Item, present: Present) -> bool:
 def new_data(item: Item, present: Present) -> bytes:
     """The data that a plain znode should have; bookkeeping of nodes and workers stays."""
     is_usage = item.path.endswith("/zookeeper_stats") and _is_within(item.path, _QUOTAS)
-    if is_usage or _is_class(item, present) or _folder_of(item.path) == "state":
+    is_receipt = _folder_of(parent_of(item.path)) == actor_layout.RECEIPTS
+    if is_usage or is_receipt or _is_class(item, present) or _folder_of(item.path) == "state":
         return present.data
     then, now = _record_in(item.path, item.data), _record_in(item.path, present.data)
     if then is None or now is None:

@@ -116,7 +116,8 @@ def _value(word: str) -> Any:
         return word
 
 
-def _arguments(words: tuple[str, ...]) -> bytes:
+def encode_arguments(words: tuple[str, ...]) -> bytes:
+    """The arguments of a call, from words like ``5`` or ``count=5``."""
     named = [word.split("=", 1) for word in words if re.match(r"[^\W\d]\w*=", word)]
     if 0 < len(named) < len(words):
         raise UsageError("give all arguments by position, or all as NAME=VALUE")
@@ -124,6 +125,16 @@ def _arguments(words: tuple[str, ...]) -> bytes:
         return codec.encode({k: _value(v) for k, v in named} or list(map(_value, words)))
     except codec.UNFIT as error:
         raise UsageError(f"the arguments cannot be encoded: {error}") from None
+
+
+def result_in(answer: bytes, title: str) -> Any:
+    """The result of the call ``title``, for JSON. Raises Refused with the error that it has had."""
+    if answer[:1] == RAISED:
+        error, args, _ = codec.decode(answer[1:])
+        raise Refused(f"{title} raised {error}({', '.join(map(repr, args or ()))})")
+    if answer[:1] != RESULT:
+        raise CallFailed(f"{title}: {answer[1:].decode(errors='replace')}")
+    return for_json(untyped(answer[1:]))
 
 
 @click.command("call", context_settings={"ignore_unknown_options": True})
@@ -147,7 +158,7 @@ def call(
     if not re.fullmatch(r"(\w{1,200}\.)?\w+", method):
         raise UsageError(f"{method!r} is not like Stock.take or take")
     name, _, method = method.rpartition(".")
-    asked = method.encode() + b" " + _arguments(words)
+    asked = method.encode() + b" " + encode_arguments(words)
     name = unversioned(name) or _class_at(shell, place)
     if not name:
         raise UsageError(f"there is no object at {place}; to create one, write CLASS.{method}")
@@ -156,10 +167,5 @@ def call(
     if answer[:1] == RESULT:
         send = link.query if method.encode() in answer[1:].split() else link.command
         answer = send(name.encode(), asked)
-    if answer[:1] == RAISED:
-        error, args, _ = codec.decode(answer[1:])
-        raise Refused(f"{name}.{method} raised {error}({', '.join(map(repr, args or ()))})")
-    if answer[:1] != RESULT:
-        raise CallFailed(f"{name}.{method}: {answer[1:].decode(errors='replace')}")
-    result = for_json(untyped(answer[1:]))
+    result = result_in(answer, f"{name}.{method}")
     shell.answer("" if result is None else json.dumps(result), path=place, result=result)
