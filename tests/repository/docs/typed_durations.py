@@ -19,7 +19,7 @@ def without_opening() -> None:
     with blocking.lock("/l", delay_ms=SECOND, timeout_ms=SECOND) as hold:
         assert_type(hold.wait_over(timeout_ms=SECOND), bool)
     queue = blocking.object("/q", shipped.Queue, timeout_ms=SECOND)
-    assert_type(queue.call(shipped.Queue.take, lease_ms=SECOND), shipped.Job)
+    assert_type(queue.take(lease_ms=SECOND), shipped.Job)
     quorate.member(1, "data", start_timeout_ms=SECOND, election_timeout=SECOND)
     raise quorate.NotYet(retry_ms=SECOND)
 

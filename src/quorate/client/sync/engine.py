@@ -11,6 +11,7 @@ is closed or inherited, so it sends nothing and refuses to wait.
 
 from __future__ import annotations
 
+import os
 import socket
 import ssl
 import sys
@@ -58,6 +59,7 @@ class Engine(Environment):
     ) -> None:
         self._settings, self._tls, self._is_lazy = settings, tls, lazy
         self._is_bound = self._is_closed = False
+        self._pid = 0  # of the process that it is bound to
         self._opening = Opening(ThreadDriver(settings, tls))
         self._earlier: Opening | None = None  # the last that had begun; it stands for all of them
         self._owners: weakref.WeakKeyDictionary[Inbox[Any], Opening] = weakref.WeakKeyDictionary()
@@ -88,7 +90,8 @@ class Engine(Environment):
 
     @property
     def is_forked(self) -> bool:
-        return self._is_bound and self._opening.is_forked
+        # uWSGI forks without Python's hooks.
+        return self._is_bound and (self._pid != os.getpid() or self._opening.driver.is_forked)
 
     @property
     def closer(self) -> ContenderCore | None:
@@ -128,7 +131,7 @@ class Engine(Environment):
             return
         target = self.target(self._settings, self._tls)
         try:
-            self._is_bound = True
+            self._pid, self._is_bound = os.getpid(), True
             opening.begin(*target)
             opening.run(opening.driver.open)
         except BaseException:
@@ -368,7 +371,7 @@ def _refuse_gevents_pool() -> None:
     if is_patched and not sys.modules["gevent"].get_hub().main_hub:
         raise UsageError(
             "under gevent, the first call of a client must not come from a real thread, such as "
-            "one of its thread pool; use or open the client in an ordinary greenlet before"
+            "one of its thread pool; use the client or its open() in an ordinary greenlet before"
         )
 
 

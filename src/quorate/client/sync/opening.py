@@ -124,7 +124,10 @@ class Opening:
             return None
         if self.has_replicas and self.driver.interrupted_update():
             return None
-        return None if self.is_forked else self.driver.lane or self.driver.lane_for(subject)
+        driver = self.driver  # if it has a lane, a fork's hook has marked it
+        if driver.is_forked or self._pid != os.getpid():
+            return None
+        return driver.lane or driver.lane_for(subject)
 
     def wait_for_core(self, outcome: Outcome[T]) -> T:
         """Wait for a request that began in this thread and that the client's thread took over.
