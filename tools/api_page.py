@@ -55,7 +55,8 @@ PARTS = {
         "What the methods of the [client](api-client.md) such as `lock`, `job` and `cache` return. "
         "Guides: [locks and elections](locks.md), [periodic jobs](jobs.md).",
         {
-            "Locks, elections and jobs": "Lock IfFree Hold Contender Election Job Run Barrier",
+            "Locks, elections and jobs": "Lock IfFree Hold Contender Election Job Run RunInfo "
+            "Barrier",
             "Shared data": "Members Membership Counter Setting Changes Cache",
         },
     ),

@@ -118,6 +118,7 @@ __all__ = [
     "Replica",
     "Result",
     "Run",
+    "RunInfo",
     "Sasl",
     "Session",
     "SessionExpired",

@@ -83,7 +83,15 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
             path = f"/jobs/celery/{escape(self.app.main or '__main__')}/{escape(name)}"
             work = partial(self._run, entry)
             job = sync.Job(
-                engine, path, work, times[name], missed="once", root=root, note=None, acl=OPEN_ACL
+                engine,
+                path,
+                work,
+                times[name],
+                client=client,
+                missed="once",
+                root=root,
+                note=None,
+                acl=OPEN_ACL,
             )
             self._opened.enter_context(job)
 

@@ -51,3 +51,11 @@ def test_a_wrong_step_is_refused(step, message):
     """The error says what is allowed."""
     with pytest.raises(BadInput, match=message):
         Run(scenario(f"1 0s {step}"))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_random_runs_with_orders_pass(seed):
+    """With or without faults of the cluster, every property holds."""
+    faults = {} if seed % 2 else {"faults": ("none",)}
+    options = ScenarioOptions(workload="operated-jobs", duration_us=5_000_000, **faults)
+    assert Run(draw_scenario(seed, options, workload_named)).run().figures["runs"]

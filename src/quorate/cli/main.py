@@ -79,7 +79,10 @@ _BY_PURPOSE = {
         ),
         "lock": ("quorate.cli.locking.commands:lock", "Run a command while holding a lock."),
         "lead": ("quorate.cli.locking.commands:lead", "Run a service on one machine at a time."),
-        "jobs": ("quorate.cli.jobs", "Show periodic jobs: last and next run, and the last error."),
+        "jobs": (
+            "quorate.cli.jobs.group",
+            "Show periodic jobs and their runs; run, pause or resume one.",
+        ),
         "actors": ("quorate.cli.actors.group", "Show actors; retry or drop their failed jobs."),
     },
     "Study": {

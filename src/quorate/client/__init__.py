@@ -30,7 +30,7 @@ from quorate.client.recipes.lock import IfFree, Lock
 from quorate.client.recipes.members import Members, Membership
 from quorate.client.recipes.objects import Handle
 from quorate.client.recipes.setting import Setting
-from quorate.client.run import Run
+from quorate.client.run import Run, RunInfo
 from quorate.client.snapshot import Snapshot
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import (
@@ -108,6 +108,7 @@ __all__ = [
     "Refused",
     "Result",
     "Run",
+    "RunInfo",
     "Sasl",
     "Session",
     "SessionExpired",

@@ -17,12 +17,18 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import Context, copy_context
 from datetime import timedelta, timezone
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeAlias
+from weakref import WeakSet
 
-from quorate.client.core.job import Claim, JobCore
+from quorate.client import tracing
+from quorate.client.core.job import JobCore
+from quorate.client.core.job_term import Claim
 from quorate.client.core.participant import Stage
 from quorate.client.driver import Loop
+from quorate.client.errors import HoldLost
 from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.job_threads import Cancellable
 from quorate.client.log import work_logger
 from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.run import Run, RunHold, post
@@ -31,7 +37,12 @@ from quorate.errors import UsageError
 Work: TypeAlias = Callable[[Run], object]
 Awaiting: TypeAlias = Coroutine[Any, Any, BaseException | None]
 
+WORKERS: Final[WeakSet[Worker]] = WeakSet()
+ON_OPEN: Final[list[Callable[[Worker], None]]] = []
+"""Through these two, ``testing/jobs.py`` finds the jobs of a test."""
+
 _QUIET_SECONDS: Final = 1
+_OWN_CODE: Final = (str(Path(__file__).parent), str(Path(asyncio.__file__).parent))
 
 
 def check_work(work: object) -> None:
@@ -63,7 +74,22 @@ class Worker(ABC):
         self._claim: Claim | None = None
         self._run: Run | None = None
         self._thread: threading.Thread | None = None
+        self._call: Cancellable | None = None  # of a run with a time limit, until that is up
+        self.endpoints = set(engine.core.settings.endpoints)
         job.observers.append(self._observe)
+        WORKERS.add(self)
+        for call in ON_OPEN:
+            call(self)
+
+    def look_again(self, idle: object) -> None:
+        """From any thread: have the leader read date and record, if it still has this ``idle``."""
+
+        def wake() -> None:
+            if self.job.idle is idle:
+                self.job.idle = None
+                self.engine.wake(self.job)
+
+        post(self.engine.loop, wake)
 
     @property
     def is_inherited(self) -> bool:
@@ -89,20 +115,39 @@ class Worker(ABC):
             work_logger.error("job %s has ended with its client: %s", job.parent, job.core.failure)
         if job.running is not None and job.running is not self._claim:
             self._begin(job.running)
-        if self._claim and self._run and self._claim.term.stage is not Stage.HOLDING:
+        if self._claim is None or self._run is None:
+            return
+        if self._claim.overrun and self._call is not None:
+            call, self._call = self._call, None
+            call.cancel()  # first, or it could hit the clean-up of work that watches its hold
+            self._run.hold.end(self._claim.overrun)
+        if self._claim.term.stage is not Stage.HOLDING:
             self._run.hold.end()
 
     def _begin(self, claim: Claim) -> None:
         due = self.job.schedule.local(claim.occurrence.due_ms)
         if due.fold:  # within one zone, Python takes the repeated hour for the first
             due = due.astimezone(timezone(due.utcoffset() or timedelta(), due.tzname() or ""))
-        self._claim, self._run = claim, Run(due, RunHold(self.engine, claim.term))
+        run = Run(due, RunHold(self.engine, claim.term), claim.occurrence.attempt)
+        self._claim, self._run = claim, run
+        self._call = Cancellable() if claim.limit_ms else None
         context = self._context.copy()
         context.run(JOB_CONTENDER.set, claim.term)
-        self._start(self._run, context)
+        self._start(run, context)
+
+    def _start_span(self, run: Run) -> tracing.Span:
+        """A run begins a trace, whichever span was current when the job was opened."""
+        assert self._claim is not None
+        attributes: dict[str, str | int] = {
+            "quorate.path": self.job.parent,
+            "quorate.job.due": run.due.isoformat(),
+            "quorate.job.attempt": run.attempt,
+            "quorate.job.cause": self._claim.occurrence.cause,
+        }
+        return tracing.start(self.engine, "job run", attributes, parent=tracing.ROOT)
 
     def _start(self, run: Run, context: Context) -> None:
-        arguments = (self._perform, run, self.engine.loop)
+        arguments = (self._perform, run, self._call, self.engine.loop)
         thread = threading.Thread(None, context.run, "quorate-job", arguments, daemon=True)
         try:
             thread.start()
@@ -110,36 +155,60 @@ class Worker(ABC):
         except RuntimeError as error:  # too many threads
             self._end(run, error, self.engine.loop)
 
-    def _finish(self, error: str) -> None:
-        self.job.finish(error, self.engine.now_ms())
+    def _finish(self, error: str, where: str) -> None:
+        self.job.finish(error, self.engine.now_ms(), where)
         self.engine.wake(self.job)
 
     # ---- in the run's thread -------------------------------------------------------------------
 
-    def _perform(self, run: Run, loop: Loop) -> None:
-        failure = None
-        try:
-            result = self._work(run)
-            if inspect.isawaitable(result):
-                failure = self._complete(await_work(result, run.hold), loop)
-            elif inspect.isgenerator(result) or inspect.isasyncgen(result):
-                failure = UsageError("work has returned a generator, whose body never runs")
-        except BaseException as error:  # even SystemExit ends only this run
-            failure = error
+    def _perform(self, run: Run, call: Cancellable | None, loop: Loop) -> None:
+        failure, work = None, partial(self._work, run)
+        with self._start_span(run) as span:
+            try:
+                result = work() if call is None else call.call(work)
+                if inspect.isawaitable(result):
+                    failure = self._complete(await_work(result, run.hold), loop)
+                elif inspect.isgenerator(result) or inspect.isasyncgen(result):
+                    failure = UsageError("work has returned a generator, whose body never runs")
+            except BaseException as error:  # even SystemExit ends only this run
+                failure = error
+            span.fail(trouble_of(run, failure))
         if not self.is_inherited:
             self._end(run, failure, loop)
 
     def _end(self, run: Run, error: BaseException | None, loop: Loop) -> None:
-        text = ""
+        text = where = ""
         try:
             run.hold.end()
-            is_cancelled = run.hold.contender.lost and isinstance(error, asyncio.CancelledError)
-            if error is not None and not is_cancelled:
-                where = (self.job.parent, run.due.isoformat())
-                text = "".join(traceback.format_exception_only(error))
-                work_logger.error("job %s: the run due at %s failed", *where, exc_info=error)
+            assert self._claim is not None
+            is_cancelled = isinstance(error, asyncio.CancelledError)
+            is_overrun = is_cancelled and self._claim.overrun
+            if error is not None and not (is_cancelled and run.hold.contender.lost):
+                text = "" if is_overrun else "".join(traceback.format_exception_only(error))
+                where, how = _place_of(error), "exceeded its timeout_ms" if is_overrun else "failed"
+                facts = (self.job.parent, run.due.isoformat(), how)
+                work_logger.error("job %s: the run due at %s %s", *facts, exc_info=error)
         finally:
-            post(loop, partial(self._finish, text))
+            post(loop, partial(self._finish, text, where))
+
+
+def trouble_of(run: Run, error: BaseException | None) -> Exception | None:
+    """What the span of a run shows, which would take a cancellation or an exit for a success."""
+    if isinstance(error, Exception):
+        return error
+    if run.hold.lost:
+        return HoldLost(run.hold.lost)
+    return None if error is None else RuntimeError(repr(error))
+
+
+def _place_of(error: BaseException) -> str:
+    """The first two and the last two calls of the traceback, without those that ran the work."""
+    calls = [
+        f"{Path(frame.f_code.co_filename).name}:{line} in {frame.f_code.co_name}"
+        for frame, line in traceback.walk_tb(error.__traceback__)
+        if not frame.f_code.co_filename.startswith(_OWN_CODE)
+    ]
+    return " > ".join([*calls[:2], "...", *calls[-2:]] if calls[5:] else calls)
 
 
 async def await_work(result: Awaitable[object], hold: RunHold) -> BaseException | None:

@@ -10,7 +10,7 @@ from typing import Any
 
 from quorate.client.core.job import JobCore
 from quorate.client.engine import Engine
-from quorate.client.job_work import Awaiting, Work, Worker, await_work
+from quorate.client.job_work import Awaiting, Work, Worker, await_work, trouble_of
 from quorate.client.run import Run
 
 
@@ -34,7 +34,8 @@ class JobWorker(Worker):
     def _interrupt_if_cancelled(self, task: asyncio.Task[Any] | None, error: object) -> None:
         """An event loop that shuts down cancels all tasks. That is no failure of the work."""
         assert task is not None and self._run is not None
-        if task.cancelling() and isinstance(error, asyncio.CancelledError):
+        is_overrun = self._claim is not None and self._claim.overrun
+        if task.cancelling() and isinstance(error, asyncio.CancelledError) and not is_overrun:
             self._run.hold.contender.lose("the task of its run was cancelled")
 
     def _start(self, run: Run, context: Context) -> None:
@@ -47,6 +48,12 @@ class JobWorker(Worker):
         async def call() -> None:
             await work(run)
 
+        async def perform() -> BaseException | None:
+            with self._start_span(run) as span:
+                error = await await_work(call(), run.hold)
+                span.fail(trouble_of(run, error))
+            return error
+
         def end(task: asyncio.Task[BaseException | None]) -> None:
             cancellation = asyncio.CancelledError() if task.cancelled() else None
             error = cancellation or task.exception() or task.result()
@@ -55,14 +62,14 @@ class JobWorker(Worker):
                 self._end(run, error, loop)
 
         def start() -> None:
-            self._task = loop.create_task(await_work(call(), run.hold))
+            self._task = loop.create_task(perform())
             self._task.add_done_callback(end)
 
         loop = self.engine.loop
         loop.call_soon(start, context=context)  # an eager task must not run in the driver's turn
 
-    def _finish(self, error: str) -> None:
-        super()._finish(error)
+    def _finish(self, error: str, where: str) -> None:
+        super()._finish(error, where)
         self._idle.set()
 
     async def wait_idle(self) -> None:

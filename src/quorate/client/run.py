@@ -1,4 +1,4 @@
-"""``Run``: what a job's work is called with. It is the same class in both clients."""
+"""``Run``, which a job's work is called with, and ``RunInfo``. Both clients share them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +17,7 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.driver import Loop
 from quorate.client.recipes.hold import Hold
 from quorate.errors import UsageError
+from quorate.protocol.job_record import Entry
 
 if TYPE_CHECKING:
     from quorate.client.sync.recipes.hold import Hold as SyncHold
@@ -69,10 +70,10 @@ class RunHold(_EitherHold):
         self.end()
         return asyncio.sleep(0) if _is_task() else None
 
-    def end(self) -> None:
-        """Mark this hold as over and notify its waiters; the job's lock is not released."""
+    def end(self, reason: str = "") -> None:
+        """Mark this hold as over, and as lost if there is a reason. The job keeps its lock."""
         with self._mutex:
-            self._lost = self.lost
+            self._lost = self.lost or reason
             self._over.set()
             listeners, self._listeners = self._listeners, {}
         for listener in list(listeners):
@@ -101,15 +102,66 @@ class RunHold(_EitherHold):
 
 @dataclass(frozen=True)
 class Run:
-    """One occurrence of a job.
+    """One run of a job.
 
     Attributes:
-        due: the time for which the run was scheduled, in the job's time zone.
+        due: the time for which the run was scheduled, in the job's time zone; for
+            ``run_now``, when it began. Retries have the same.
         hold: no other run begins while ``hold.is_sure``; the hold ends with the run.
+        attempt: 1, or more in a retry.
     """
 
     due: datetime
     hold: RunHold
+    attempt: int = 1
+
+
+@dataclass(frozen=True)
+class RunInfo:
+    """A run in a job's history. Its times are in UTC.
+
+    Attributes:
+        due: as in ``Run``.
+        attempt: as in ``Run``.
+        cause: ``"schedule"``, ``"request"`` (``run_now``) or ``"retry"``.
+        started: when it began.
+        ended: None while it runs, and if nobody saw its end.
+        outcome: ``"ok"``, ``"failed"``, ``"interrupted"`` or ``"running"``. The run of a dead
+            process is ``"running"`` until another process leads the job.
+        error: why it failed or was interrupted; else "".
+        where: the file, line and function in which it raised, after the calls that led there.
+        by: the ``note`` of its process.
+    """
+
+    due: datetime
+    attempt: int
+    cause: str
+    started: datetime
+    ended: datetime | None
+    outcome: str
+    error: str
+    where: str
+    by: str
+
+
+def info_of(entry: Entry) -> RunInfo:
+    """An entry of a job's record as users see it."""
+    run, error = entry
+    return RunInfo(
+        _date(run.due_ms),
+        run.attempt,
+        run.cause,
+        _date(run.started_ms),
+        None if run.ended_ms is None else _date(run.ended_ms),
+        run.outcome,
+        error.text if error else "",
+        error.where if error else "",
+        run.by,
+    )
+
+
+def _date(date_ms: int) -> datetime:
+    return datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=date_ms)
 
 
 def _is_task() -> bool:

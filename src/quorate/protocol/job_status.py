@@ -17,6 +17,7 @@ OVERDUE: Final = "overdue"
 INVALID: Final = "invalid"
 UNATTENDED: Final = "unattended"
 HIDDEN: Final = "hidden"
+PAUSED: Final = "paused"
 
 LATE_MAX_MS: Final = 60_000
 """How late an occurrence may be; this covers a failover, and clocks that differ."""
@@ -24,7 +25,13 @@ LATE_MAX_MS: Final = 60_000
 _TROUBLE: Final = (DIED, OVERDUE, INVALID, FAILED, INTERRUPTED)
 
 
-def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int) -> dict[str, Any]:
+def describe(
+    path: str,
+    data: bytes | None,
+    fences: Collection[int],
+    now_ms: int,
+    orders: Collection[str] = (),
+) -> dict[str, Any]:
     """One job, as JSON values. ``healthy`` is None if that cannot be told.
 
     Args:
@@ -32,10 +39,11 @@ def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int
         data: of its record; None if that may not be read.
         fences: of its live contenders.
         now_ms: the date.
+        orders: those of ``job_record.ORDERS`` that exist.
     """
     record = None if data is None else job_record.decode(data)
     if record is not None:
-        state, reason = _assess(record, fences, now_ms)
+        state, reason = _assess(record, fences, now_ms, is_paused=job_record.PAUSED in orders)
     elif data is None:
         state, reason = HIDDEN, "reading its record needs a login"
     else:
@@ -52,13 +60,25 @@ def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int
         "error": record and record.error and record.error._asdict(),
         "missed": record and record.missed,
         "unknown": record and record.unknown,
+        "paused": record and job_record.PAUSED in orders,
+        "requested": record and job_record.REQUESTED in orders,
+        "retry_ms": record and record.retry_ms,
+        "history": record and [_run(each) for each in job_record.history_of(record)],
     }
 
 
-def _assess(record: JobRecord, fences: Collection[int], now_ms: int) -> tuple[str, str]:
+def _run(entry: job_record.Entry) -> dict[str, Any]:
+    return {**entry.run._asdict(), "error": entry.error and entry.error._asdict()}
+
+
+def _assess(
+    record: JobRecord, fences: Collection[int], now_ms: int, *, is_paused: bool
+) -> tuple[str, str]:
     outcome = record.last.outcome if record.last else OK
     if record.last and outcome == RUNNING and record.last.fence not in fences:
         return DIED, "the process of its last run died, or lost its hold, before it recorded an end"
+    if is_paused:
+        return PAUSED, "it starts no run until it is resumed"
     if _is_overdue(record, now_ms):
         cause = "no process has started it" if fences else "no process is there to run it"
         cause = "the last run has recorded no end" if outcome == RUNNING else cause
@@ -69,6 +89,8 @@ def _assess(record: JobRecord, fences: Collection[int], now_ms: int) -> tuple[st
 
 
 def _is_overdue(record: JobRecord, now_ms: int) -> bool:
+    if record.retry_ms is not None:
+        return now_ms > record.retry_ms + LATE_MAX_MS
     if record.next_due_ms is None:
         return False
     usual_ms = 0

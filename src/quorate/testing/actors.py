@@ -7,6 +7,7 @@ anything runs, so a slow machine skips no occurrence of a reminder.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, suppress
@@ -27,6 +28,7 @@ from quorate.client.core.cluster_date import ClusterDate
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.actor_layout import RECEIPTS, Actor, folder_of, owners_of
 from quorate.protocol.actor_records import State
+from quorate.testing.jobs import DatedJobs
 
 TRIES: Final = 5
 """A message or a reminder that fails so often in a row fails the test."""
@@ -41,19 +43,24 @@ class QuorateActors:
         self._hosts, self._calendar = hosts, _Calendar()
 
     def __call__(
-        self, classes: Iterable[type], workers: int = 1, runs_twice: bool = False, **options: Any
+        self,
+        classes: Iterable[type] = (),
+        workers: int = 1,
+        runs_twice: bool = False,
+        **options: Any,
     ) -> Actors:
         """Run actors: ``async with quorate_actors([Account]) as actors:``.
 
         Args:
-            classes: of the actors.
+            classes: of the actors; none for a test of jobs alone.
             workers: how many share them.
             runs_twice: undo the first run of every command, as a crash before its save would.
             **options: of ``quorate.worker``.
         """
         classes = list(classes) if isinstance(classes, Iterator) else classes
         make = partial(_worker, classes, set() if runs_twice else None, options)
-        return Actors(self._hosts, self._calendar, make, positive("workers", workers))
+        count = positive("workers", workers)
+        return Actors(self._hosts, self._calendar, make, 0 if classes in ((), []) else count)
 
 
 class Actors:
@@ -73,6 +80,8 @@ class Actors:
         self.hosts, self._calendar, self._make, self._count = hosts, calendar, make, count
         self.workers: list[Worker] = []
         self._clients: list[Client] = []
+        self._jobs = DatedJobs(hosts, calendar.date_ms)
+        self._is_open = False
         self._stack, self._crew = AsyncExitStack(), AsyncExitStack()
         self._reports: deque[tuple[str, BaseException | None]] = deque(maxlen=1_000)
 
@@ -80,11 +89,13 @@ class Actors:
         async with AsyncExitStack() as stack:
             self.client = await self._connect(stack)
             stack.push_async_callback(self._crew.aclose)
+            stack.enter_context(self._jobs.adopting())
             await self._start()
-            self._stack = stack.pop_all()
+            self._stack, self._is_open = stack.pop_all(), True
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        self._is_open = False
         await self._stack.aclose()
 
     async def crash(self) -> None:
@@ -93,12 +104,12 @@ class Actors:
         await self._start()
 
     async def settle(self, *, timeout_ms: Duration = TIMEOUT_MS) -> None:
-        """Wait until no message or reminder is due. Raises as ``advance`` does."""
+        """Wait until no message, reminder or run of a job is due. Raises as ``advance`` does."""
         __tracebackhide__ = True
         await self.advance(0, timeout_ms=timeout_ms)
 
     async def advance(self, ms: Duration, *, timeout_ms: Duration = TIMEOUT_MS) -> None:
-        """Move the date on, and run each reminder and delayed message at its date.
+        """Move the date on, and run each reminder, delayed message and job at its date.
 
         The messages that follow run too, and idempotency keys whose time is over are forgotten.
 
@@ -113,9 +124,9 @@ class Actors:
                 f"advance takes a number of milliseconds from 0, or a timedelta; not {ms!r}"
             )
         timeout_ms = cast("float", from_timedelta(timeout_ms))
-        if not self.workers or self._calendar.held_ms:
+        if not self._is_open or self._calendar.held_ms:
             raise UsageError("use advance and settle within `async with`, and one at a time")
-        self._calendar.hold(self.workers[0].core.host.date_ms())
+        self._calendar.hold(self._calendar.date_ms())
         began_ms = self._calendar.held_ms
         until_ms = began_ms + round(given)
         try:
@@ -173,6 +184,8 @@ class Actors:
         log(text, error)
 
     async def _start(self) -> None:
+        if not self._count:
+            return
         self._clients = [await self._connect(self._crew) for _ in range(self._count)]
         self._crew.push_async_callback(self._abort)
         for client in self._clients:
@@ -209,7 +222,7 @@ class Actors:
         inboxes = await self._an_inbox_per_group()
         while True:
             await self._until_quiet(inboxes)
-            dates = [it.wakeups.next_ms for it in self._held()]
+            dates = [it.wakeups.next_ms for it in self._held()] + [*self._jobs.dates_ms()]
             if self._calendar.held_ms < until_ms:
                 dates.append(until_ms)
             elif not any(self._pauses()):
@@ -232,6 +245,8 @@ class Actors:
 
     async def _an_inbox_per_group(self) -> list[str]:
         """A ``sync`` waits only for the events of its path's group."""
+        if not self.workers:
+            return []
         client, core = self._clients[0], self.workers[0].core
         inboxes = [
             folder_of(code.name, number, "inbox")
@@ -256,8 +271,9 @@ class Actors:
         return sum(each.core.counts.total() for each in self.workers)
 
     def _busy(self) -> Iterator[str]:
-        held, core = list(self._held()), self.workers[0].core
-        if len(held) < sum(core.store.partitions[code.name] for code in core.codes):
+        yield from self._jobs.busy()
+        held, cores = list(self._held()), [each.core for each in self.workers[:1]]
+        if len(held) < sum(it.store.partitions[code.name] for it in cores for code in it.codes):
             yield "a partition without a worker"
         for it in held:
             yield from (str(each.actor) for each in it.active.values() if not each.is_idle)
@@ -274,6 +290,9 @@ class _Calendar:
         self.ahead_ms = self.held_ms = 0
         self.receipts: dict[str, int] = {}
 
+    def date_ms(self) -> int:
+        return self.held_ms or _wall_ms() + self.ahead_ms
+
     def add(self, host: DriverHost) -> None:
         self.hosts.append(host)
         self.hold(self.held_ms)
@@ -285,11 +304,12 @@ class _Calendar:
 
     def release(self) -> None:
         """Let it run on from where it was held."""
-        held_ms = self.held_ms
+        self.ahead_ms = self.held_ms - _wall_ms()
         self.hold(0)
-        if self.hosts:
-            self.ahead_ms += held_ms - self.hosts[0].date_ms()
-            self.hold(0)
+
+
+def _wall_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def _worker(

@@ -46,6 +46,7 @@ ACQUIRING: Final = (
 """Commands that take a lock. ``data_max`` only guesses at commands, and admits all short ones."""
 
 _JOB_RECORD: Final = f"/{job_record.NAME}".encode()
+_JOB_ORDERS: Final = tuple(f"/{each}".encode() for each in job_record.ORDERS)
 
 
 def reserve_of(limit: int, percent: int, at_least: int = 0) -> int:
@@ -55,6 +56,8 @@ def reserve_of(limit: int, percent: int, at_least: int = 0) -> int:
 
 def share_of_create(path: bytes, data_bytes: int, *, is_transient: bool) -> int:
     """``is_transient``: the znode is ephemeral, a container, or the path of a recipe."""
+    if not data_bytes and path.endswith(_JOB_ORDERS):  # the job to pause may have filled the tree
+        return JOB_RESERVE
     is_marker = not data_bytes and path.rpartition(b".delay")[2].isdigit()  # of a lock's delay
     if data_bytes > LOCK_DATA_BYTES_MAX or not (is_transient or is_marker):
         return NO_RESERVE

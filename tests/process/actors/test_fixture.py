@@ -200,3 +200,29 @@ async def test_runs_twice_repeats_the_io_and_saves_once(quorate_actors):
         assert dict(RUNS) == {"call": 2, "joined": 2, "tick": 4, "a": 4}
         saved = [await actors.client.actor(key, Diary).read() for key in ("a", "other", "all")]
         assert saved == [["call", "joined"], ["joined"], ["a", "a"]]
+
+
+def test_jobs_follow_the_date(quorate_actors, caplog):
+    """Of any client, opened before or after an advance, with retries; and without any actor."""
+    dues, attempts = [], []
+
+    def flaky(run):
+        attempts.append(run.attempt)
+        raise OSError
+
+    async def scenario(early):
+        with early.job("/daily", lambda run: dues.append(run.due), cron="0 3 * * *"):
+            async with quorate_actors() as actors:
+                await actors.advance(10 * DAY_MS)
+                assert len(set(dues)) == len(dues) == 10
+                async with actors.client.job("/flaky", flaky, cron="0 0 29 2 *", retries=9) as job:
+                    await job.run_now()
+                    await actors.settle()
+                    assert attempts == [1]
+                    await actors.advance(DAY_MS)
+                    assert (attempts, len(dues)) == ([*range(1, 11)], 11)
+                    assert (await job.history())[0].started > dues[9]
+
+    with quorate.connect_sync(quorate_actors._hosts) as client:
+        asyncio.run(scenario(client))
+    assert "clock" not in caplog.text

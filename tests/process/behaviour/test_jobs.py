@@ -5,6 +5,7 @@ import contextvars
 import logging
 import queue
 import threading
+import time
 from datetime import timedelta
 from itertools import count, pairwise
 
@@ -129,3 +130,26 @@ async def test_the_record_is_as_protected_as_its_path(site, ann, bob):
     assert (await record_of(bob, PATH)).schedule == "every 1h"
     with pytest.raises(quorate.NoAuth):
         await bob.set(f"{PATH}/__job__", b"")
+
+
+@behaviour()
+async def test_another_client_operates_a_job(site, ann, bob):
+    """A pause and the history last through a move; a thread is stopped at its time limit."""
+    attempts, job = [], bob.job(PATH)
+
+    def work(run):
+        attempts.append(run.attempt)
+        while run.attempt == 1:
+            time.sleep(0.01)
+
+    async with ann.job(PATH, work, cron="0 0 29 2 *", retries=1, timeout_ms=200):
+        await job.run_now()
+        await site.until(lambda: attempts == [1, 2])
+        assert await job.pause()
+        await site.move()
+        with pytest.raises(quorate.Refused, match="is paused"):
+            await job.run_now()
+        assert await job.resume()
+    retry, first = await job.history()
+    assert (retry.attempt, first.outcome, first.cause) == (2, "failed", "request")
+    assert (first.error, "in work" in first.where) == ("the run exceeded timeout_ms=200", True)

@@ -39,7 +39,7 @@ def shows(browser, element, expected):
 
 
 def test_jobs_show_their_state_and_errors_as_text(browser, tmp_path):
-    """A run that has failed stands out; when its process is gone, that is said."""
+    """A failed run stands out; when its process is gone, that is said. The history stays open."""
 
     def work(_run):
         raise ValueError(MARKUP)
@@ -55,6 +55,11 @@ def test_jobs_show_their_state_and_errors_as_text(browser, tmp_path):
                 for expected in ("✕ failed", "every 500ms", "on web-1", "1 process", MARKUP):
                     shows(browser, "jobs", expected)
             shows(browser, "jobs", "0 processes")
+            browser.evaluate("document.querySelector('#jobs summary').click()")
+            client.job("/jobs/mail").pause()
+            shows(browser, "jobs", "paused")
+            assert browser.evaluate("document.querySelector('#jobs details').open")
+            assert all(each in browser.text("#jobs li") for each in (MARKUP, " in work"))
         assert browser.errors == []
         browser.leave()
 

@@ -278,3 +278,36 @@ def test_work_that_closes_its_client_does_not_wait_for_itself(server, path):
     with client.job(path, work, every_ms=50):
         assert sessions.get(timeout=PATIENCE)
     client.close()
+
+
+UNDER_GEVENT = """
+from gevent import monkey
+monkey.patch_all()
+import asyncio, sys, time, quorate
+
+async def meet(run):
+    arrived.append(run)
+    while len(arrived) < 2:
+        await asyncio.sleep(0.01)
+
+arrived, works = [], [meet, meet, lambda run: time.sleep(600)]
+with quorate.connect_sync(sys.argv[1]) as client:
+    jobs = [
+        client.job(f"{sys.argv[2]}/{number}", work, every_ms=2**31 - 1, timeout_ms=limit).open()
+        for number, (work, limit) in enumerate(zip(works, [None, None, 100]))
+    ]
+    for job in jobs:
+        job.run_now()
+    for job in jobs:
+        while not (runs := job.history()) or not runs[0].ended:
+            time.sleep(0.02)
+        print(runs[0].outcome, runs[0].error)
+        job.close()
+"""
+
+
+def test_under_gevent_coroutines_run_together_and_a_limit_ends_a_greenlet(server, path):
+    """Greenlets share one running loop, so each coroutine needs a real thread."""
+    command = [sys.executable, "-c", UNDER_GEVENT, server.hosts, path]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=True)
+    assert done.stdout == "ok \nok \nfailed the run exceeded timeout_ms=100\n"

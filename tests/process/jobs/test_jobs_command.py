@@ -120,3 +120,29 @@ def test_a_process_that_cannot_record_an_end_has_not_died(server, request, caplo
         client.delete(f"/zookeeper/quota{path}", recursive=True)
         assert (states, found["jobs"][0]["processes"]) == ({path: "running"}, 1)
         assert started.acquire(timeout=PATIENCE)
+
+
+def test_a_job_is_run_paused_and_resumed_and_shows_its_history(hosts, client):
+    """An error's text stays text."""
+
+    def work(_run):
+        raise ValueError("no \x1b[31mpaper")
+
+    def ask(*words):
+        return CliRunner().invoke(cli, ["jobs", "--servers", hosts, *words])
+
+    with client.job("/mail", work, every_ms=2_000_000_000, note=b"web-1"):
+        assert "is requested" in ask("run", "/mail").stdout
+        wait_until(lambda: jobs(hosts)[1] == {"/mail": "failed"}, PATIENCE, "the run")
+        heading, run, error, place = ask("history", "/mail").stdout.splitlines()
+        assert heading.split()[:3] == ["started", "took", "outcome"]
+        assert {"failed", "request", "web-1"} <= set(run.split())
+        assert (error, place[-8:]) == ("    ValueError: no \\x1b[31mpaper", " in work")
+        assert ask("pause", "/mail").stdout == "/mail is paused\n"
+        assert jobs(hosts)[:2] == (0, {"/mail": "paused"})
+        assert jobs(hosts, "--strict")[0] == 4
+        refused = run_quorate("jobs", "run", "/mail", "--servers", hosts)
+        assert (refused.returncode, "resume it first" in refused.stderr) == (1, True)
+        found = json.loads(ask("resume", "/mail", "--json").stdout)
+    assert (found["changed"], found["paused"], len(found["history"])) == (True, False, 1)
+    assert [ask(*words).exit_code for words in (["run"], ["stop", "/mail"])] == [2, 2]

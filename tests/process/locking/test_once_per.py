@@ -106,3 +106,17 @@ def test_the_record_is_as_protected_as_its_path(start, client):
     assert finish(process) == (0, "ran\n", "")
     with pytest.raises(quorate.NoAuth):
         client.set(f"/protected/{job_record.NAME}", b"")
+
+
+def test_a_paused_job_does_not_run_its_command(start, client):
+    """Its history has both runs, and only cron can start it."""
+    assert finish(start(ONCE, "exit 3"))[0] == 3
+    move_last_run(client, -HOUR_MS)
+    job = client.job("/a")
+    with pytest.raises(quorate.Refused, match="run its command yourself"):
+        job.run_now()
+    job.pause()
+    assert finish(start(ONCE, "echo ran")) == (0, "", "")
+    job.resume()
+    assert finish(start(ONCE, "echo ran")) == (0, "ran\n", "")
+    assert [run.error for run in job.history()] == ["", "exit code 3"]

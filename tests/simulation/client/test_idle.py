@@ -63,14 +63,14 @@ async def test_a_lock_in_groups_looks_at_no_other_hold(client, count):
 
 @in_virtual_time()
 async def test_waiting_jobs_share_one_write_in_five_seconds(ann, bob, count):
-    """Only that job is read, by its leader and by a process that stands by."""
+    """Each process leads half of them. Only that job is read, also by the one that stands by."""
     await open_jobs(ann)
     await open_jobs(bob)
     await asyncio.sleep(6)
     sent = requests_by_name(count)
     await asyncio.sleep(10)
-    assert sent["set"] == 2
-    assert sent.total() <= 12
+    assert sent["set"] == 2 * 2
+    assert sent.total() <= 2 * 12
 
 
 @in_virtual_time()

@@ -64,3 +64,30 @@ def test_a_period_is_named_in_its_largest_unit() -> None:
     """Equal periods have equal texts."""
     texts = [job_record.every(ms) for ms in (1_500, 90_000, 3_600_000, 172_800_000)]
     assert texts == ["every 1500ms", "every 90s", "every 1h", "every 2d"]
+
+
+def after_runs(texts, by=""):
+    """The record after a run for each text, which has failed unless its text is empty."""
+    record = JobRecord("every 1s")
+    for due_ms, text in enumerate(texts):
+        run = Occurrence(due_ms, due_ms, by, outcome=job_record.FAILED if text else job_record.OK)
+        record = job_record.with_run(record, run)
+        record = record._replace(error=Failure(due_ms, text, text) if text else record.error)
+    return record
+
+
+def test_the_history_keeps_a_failure_through_later_runs() -> None:
+    """Neither many successes nor many repeats of another error displace it."""
+    record = after_runs(["Tuesday", *[""] * 50, *["Wednesday"] * 50, *[""] * 12])
+    texts = [entry.error and entry.error.text for entry in job_record.history_of(record)]
+    assert texts == [*[None] * 10, *["Wednesday"] * 19, "Tuesday"]
+    assert decode(encode(record)) == record
+
+
+def test_the_longest_history_is_still_a_record() -> None:
+    """Earlier releases take longer data for none, and would start the job as a new one."""
+    text = "\x01" * 1_000
+    record = after_runs([f"{number}{text}" for number in range(5)], by=text)
+    data = encode(record._replace(schedule=text))
+    assert len(data) <= job_record.SIZE_MAX
+    assert decode(data).history

@@ -51,7 +51,7 @@ class OncePer:
         With ``waits``, the run of an earlier period is waited for too.
 
         Raises:
-            Skipped: the period has had its run, or a run is going on.
+            Skipped: the period has had its run, a run is going on, or the job is paused.
             TimedOut: something else held the lock for ``patience_ms``, or no node answered.
         """
         self._path = join(lock.path, job_record.NAME)
@@ -98,6 +98,7 @@ class OncePer:
     async def _claim(self, client: Client, hold: Hold, entered_ms: int) -> None:
         self._date_offset_ms = (await client.get(hold.path)).stat.ctime - entered_ms
         await self._read(client)
+        await self._skip_if_paused(client, hold)
         start = self._start(self._date_offset_ms, hold.fence)
         if self._record and self._record.last and (layout := hold.contender.core.layout):
             start = start._replace(restored_zxid=layout.restored_zxid)
@@ -115,7 +116,18 @@ class OncePer:
                 change.create(self._path, job_record.encode(record), acl=acl)
             else:
                 change.set(self._path, job_record.encode(record), version=self._version)
+        before = self._record
         self._record, self._version = record, 0 if self._version is None else self._version + 1
+        try:
+            await self._skip_if_paused(client, hold)  # a pause may have come just before the claim
+        except Skipped:
+            if before is not None:
+                await client.set(self._path, job_record.encode(before), version=self._version)
+            raise
+
+    async def _skip_if_paused(self, client: Client, hold: Hold) -> None:
+        if self._record and await client.exists(join(hold.contender.parent, job_record.PAUSED)):
+            raise Skipped("the job is paused")
 
     def _start(self, offset_ms: int, fence: int) -> periods.Start:
         now_ms = processes.now_ms() + offset_ms

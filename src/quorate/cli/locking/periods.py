@@ -92,16 +92,15 @@ def claim(record: JobRecord | None, period_ms: int, start: Start) -> JobRecord |
         due_ms = base_ms + passed * period_ms
         if start.asked_ms - due_ms > period_ms // 2:  # the next run must not follow at once
             due_ms = start.asked_ms
-    error = record.error
+    run = Occurrence(due_ms, start.now_ms, start.by, start.fence)
     if last is not None and last.outcome == job_record.RUNNING:
         error = Failure(start.now_ms, f"{last.by} died or was cut off during its run")
-    run = Occurrence(due_ms, start.now_ms, start.by, start.fence)
-    return record._replace(
+        record = record._replace(last=last._replace(outcome=job_record.INTERRUPTED), error=error)
+    return job_record.with_run(record, run)._replace(
+        is_command=True,
         schedule=schedule,
         settled_ms=due_ms,
         next_due_ms=due_ms + period_ms,
-        last=run,
-        error=error,
         missed=record.missed + missed,
         unknown=record.unknown + unknown,
     )

@@ -1,17 +1,29 @@
-"""Decides from a job's record and the date which occurrence runs, and which are missed.
+"""Decides from a job's record, its orders and the date what runs, and what is missed.
 
 It sends nothing; ``job.py`` writes the result.
 
-Invariant: ``settled_ms`` passes an occurrence only by claiming it, or by counting it as missed or
-unknown.
+Invariants:
+    * ``settled_ms`` passes an occurrence only by claiming it or counting it as missed or unknown
+    * a pause comes first, then a request, then a retry, then the schedule
 """
 
 from __future__ import annotations
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from quorate.client.schedule import Schedule
-from quorate.protocol.job_record import INTERRUPTED, RUNNING, SKEW_MAX_MS, Failure, JobRecord
+from quorate.protocol import job_record
+from quorate.protocol.job_record import (
+    INTERRUPTED,
+    REQUEST,
+    RETRY,
+    RUNNING,
+    SCHEDULE,
+    SKEW_MAX_MS,
+    Failure,
+    JobRecord,
+    Occurrence,
+)
 
 Missed: TypeAlias = Literal["once", "all", "skip"]
 
@@ -20,6 +32,26 @@ LATE_MAX_MS: Final = 60_000
 
 AHEAD_MAX_MS: Final = 3_600_000
 """A record dated up to this far in the future makes the job wait, so that nothing runs twice."""
+
+RETRY_MS_MIN: Final = 1_000
+RETRY_MS_MAX: Final = 600_000
+
+
+class Orders(NamedTuple):
+    """What operators have asked for. ``requested_ms`` is the cluster's date of a request to run."""
+
+    is_paused: bool = False
+    requested_ms: int | None = None
+
+
+NO_ORDERS: Final = Orders()
+
+
+def retry_date_ms(run: Occurrence, retries: int, date_ms: int) -> int | None:
+    """When to try a run again that has not ended well; None if it was the last attempt."""
+    if run.attempt > retries:
+        return None
+    return date_ms + min(RETRY_MS_MIN << min(max(run.attempt - 1, 0), 20), RETRY_MS_MAX)
 
 
 class Agenda:
@@ -32,10 +64,15 @@ class Agenda:
         date_ms: the current date.
         awaited_ms: the occurrence that this leader has been waiting for.
         restored_ms: when the cluster was restored from a backup or recovered; 0: never.
+        orders: of operators.
+        retries: how often the leader tries a run again.
 
     Attributes:
         record: the updated record, without the claim of ``due_ms``.
-        due_ms: the occurrence to claim; None if none is due.
+        due_ms: of the run to claim; None if there is none.
+        attempt: of that run.
+        cause: of that run.
+        takes_request: the write deletes the request, which has run or must not.
         remarks: what to log once the record is written.
     """
 
@@ -47,17 +84,38 @@ class Agenda:
         date_ms: int,
         awaited_ms: int | None,
         restored_ms: int = 0,
+        orders: Orders = NO_ORDERS,
+        retries: int = 0,
     ) -> None:
         self.record = record
         self.remarks: list[str] = []
         self._schedule, self._date_ms, self._awaited_ms = schedule, date_ms, awaited_ms
+        self._orders, self._retries, self._restored_ms = orders, retries, restored_ms
+        self.attempt, self.cause, self.takes_request = 1, SCHEDULE, False
         self._note_interruption()
+        self._review_retry()
         self._rewind()
         self._adopt_schedule()
         if restored_ms:
             self._pass_gap(restored_ms + SKEW_MAX_MS)  # an old leader's clock may have been ahead
-        self.due_ms = self._choose(missed)
+            self._drop_old_request()
+        self.due_ms = None if self._is_paused() else self._choose(missed)
         self.record = self.record._replace(next_due_ms=schedule.after(self.record.settled_ms))
+
+    @property
+    def wake_ms(self) -> int | None:
+        """If nothing runs now: when something will, unless an order comes."""
+        return None if self._is_paused() else self.record.retry_ms or self.record.next_due_ms
+
+    def claimed(self, run: Occurrence) -> JobRecord:
+        """The record with the claim of ``due_ms``."""
+        record = job_record.with_run(self.record, run)._replace(is_command=False)
+        if self.cause != SCHEDULE:
+            return record
+        return record._replace(settled_ms=run.due_ms, next_due_ms=self._schedule.after(run.due_ms))
+
+    def _is_paused(self) -> bool:
+        return self._orders.is_paused
 
     def _show(self, date_ms: int) -> str:
         return self._schedule.local(date_ms).isoformat()
@@ -65,14 +123,41 @@ class Agenda:
     def _note_interruption(self) -> None:
         last = self.record.last
         if last is not None and last.outcome == RUNNING:
+            retry_ms = retry_date_ms(last, self._retries_of(last), self._date_ms)
             text = (
                 f"the run due at {self._show(last.due_ms)} was interrupted: {last.by!r} died or "
-                "lost its hold; it is not repeated"
+                f"lost its hold; it is {'not repeated' if retry_ms is None else 'tried again'}"
             )
             self.remarks.append(text)
             self.record = self.record._replace(
-                last=last._replace(outcome=INTERRUPTED), error=Failure(self._date_ms, text)
+                last=last._replace(outcome=INTERRUPTED),
+                error=Failure(self._date_ms, text),
+                retry_ms=retry_ms,
             )
+
+    def _retries_of(self, run: Occurrence) -> int:
+        """The cluster before a restore may have finished a run, or have tried it again."""
+        is_old = self._restored_ms and run.started_ms <= self._restored_ms + SKEW_MAX_MS
+        return 0 if is_old else self._retries
+
+    def _review_retry(self) -> None:
+        """Hold a retry that another leader has planned to this one's limit and date."""
+        last, retry_ms = self.record.last, self.record.retry_ms
+        if retry_ms is None:
+            return
+        latest_ms = last and retry_date_ms(last, self._retries_of(last), self._date_ms)
+        if latest_ms is None:
+            self.remarks.append("its last run is not tried again, after a restore or a deployment")
+        self.record = self.record._replace(retry_ms=latest_ms and min(retry_ms, latest_ms))
+
+    def _drop_old_request(self) -> None:
+        requested_ms = self._orders.requested_ms
+        if requested_ms is not None and requested_ms <= self._restored_ms:
+            self.remarks.append(
+                f"the cluster was restored, and may have served the request of "
+                f"{self._show(requested_ms)} to run now before that; it is not run"
+            )
+            self._orders, self.takes_request = self._orders._replace(requested_ms=None), True
 
     def _rewind(self) -> None:
         """Reset a record dated far in the future, or a wrong clock would stop the job till then."""
@@ -114,6 +199,25 @@ class Agenda:
         return due_ms is not None and due_ms <= self._date_ms
 
     def _choose(self, missed: Missed) -> int | None:
+        last, retry_ms = self.record.last, self.record.retry_ms
+        is_requested = self._orders.requested_ms is not None
+        if is_requested:
+            self.cause, self.takes_request = REQUEST, True
+        if last is None or retry_ms is None:
+            return self._free_date_ms() if is_requested else self._choose_occurrence(missed)
+        if not (is_requested or self._is_due(retry_ms)):
+            return None
+        self.attempt, self.cause = last.attempt + 1, REQUEST if is_requested else RETRY
+        return last.due_ms
+
+    def _free_date_ms(self) -> int:
+        """About now. ``run.due`` serves as a key, so it must not be that of another run."""
+        taken = {each.run.due_ms for each in job_record.history_of(self.record)}
+        dates_ms = range(self._date_ms, self._date_ms + 100)
+        free = (ms for ms in dates_ms if ms not in taken and self._schedule.after(ms - 1) != ms)
+        return next(free, self._date_ms)
+
+    def _choose_occurrence(self, missed: Missed) -> int | None:
         first_ms = self._schedule.after(self.record.settled_ms)
         if first_ms is None or not self._is_due(first_ms):
             return None

@@ -1,12 +1,14 @@
 """One process's part in a periodic job.
 
-It contends for the job's lock. As the leader it claims each occurrence that ``agenda.py`` chooses
+It contends for the job's lock. As the leader it claims each run that ``agenda.py`` chooses
 in the job's record, and records its end. The caller starts the work when ``running`` shows a new
 claim, and reports its end with ``finish``.
 
 Invariants:
     * work starts only after its claim, which the hold guards, has been acknowledged
     * a claim whose work has not started is given back, so a lost reply costs no occurrence
+    * it does not start if an order came before its claim; the claim's reply shows that
+    * a request to run is deleted by its claim, and comes back if that is given back
     * from the claim until the end is recorded, the znode stays for as long as its session
     * only ``leave`` and the end of the client stop it
 """
@@ -16,16 +18,17 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from quorate.client.core import requests
-from quorate.client.core.agenda import Agenda, Missed
+from quorate.client.core.agenda import NO_ORDERS, Agenda, Missed, Orders
 from quorate.client.core.cluster_date import ClusterDate
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.job_share import JobShare
+from quorate.client.core.job_term import Claim, Term
 from quorate.client.core.lookout import DRIFT_MS, POLL_MS
 from quorate.client.core.participant import (
+    PARENT,
     REFUSED_RETRY_MS,
     RETRY_MS,
     TRANSIENT,
@@ -36,15 +39,19 @@ from quorate.client.core.participant import (
 )
 from quorate.client.errors import BadVersion, NodeExists, NoNode, QuotaExceeded
 from quorate.client.schedule import Schedule
-from quorate.client.values import OPEN_ACL, AclEntry, Znode, acl_for_contenders
+from quorate.client.values import OPEN_ACL, READ_ACL, AclEntry, Stat, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.protocol import job_record
 from quorate.protocol.job_record import (
     FAILED,
     INTERRUPTED,
     OK,
+    PAUSED,
+    REQUEST,
+    REQUESTED,
     RUNNING,
     SKEW_MAX_MS,
+    Failure,
     JobRecord,
     Occurrence,
 )
@@ -52,61 +59,15 @@ from quorate.protocol.job_record import (
 GRACE_MAX_MS: Final = 600_000
 """Longest wait for a run whose process has lost its session, and may be alive."""
 
+SOON_MS: Final = 1_000
+"""A leader that will read the record within this time anyway sets no watch."""
+
+STOP_MS: Final = 1_000
+"""How long a run may take to stop at its time limit before the record shows that it has not."""
+
 GRACE_POLL_MS: Final = 500
 WARNING_INTERVAL_MS: Final = 60_000
 REMARKS_MAX: Final = 100
-
-
-class Term(ContenderCore):
-    """A contender for a job's lock. While it holds, its ``JobCore`` leads, and stores these here.
-
-    Attributes:
-        record: the job's record as this leader last read or wrote it; nobody else claims meanwhile.
-        awaited_ms: the occurrence that it has been waiting for.
-        grace_due_ms: until when it waits for the end of a predecessor's run.
-    """
-
-    def __init__(self, job: JobCore, **arguments: Any) -> None:
-        super().__init__(job.parent, **arguments)
-        self.record: JobRecord | None = None
-        self.awaited_ms: int | None = None
-        self.grace_due_ms: int | None = None
-        self._job = job
-
-    def _set_stage(self, stage: Stage) -> None:
-        super()._set_stage(stage)
-        self.scheduler.report(self._job)
-        self.scheduler.wake(self._job)
-
-    def _take_part(self) -> Steps[None]:
-        self.scheduler.wake(self._job)  # it has its znode
-        return super()._take_part()
-
-    def _delete_own(self) -> Steps[None]:
-        while self.is_at_work:  # a late occurrence is better than two runs at once
-            yield None
-        yield from super()._delete_own()
-
-
-@dataclass(eq=False)
-class Claim:
-    """An occurrence that this process has claimed, or may have.
-
-    Attributes:
-        before: the record's last occurrence before this one.
-        occurrence: its outcome is RUNNING until the work has ended.
-        error: why the run failed or was interrupted.
-    """
-
-    term: Term
-    before: Occurrence | None
-    occurrence: Occurrence
-    error: str = ""
-
-    def is_last_in(self, record: JobRecord) -> bool:
-        """Whether the latest occurrence in the job's record is this claim."""
-        last, own = record.last, self.occurrence
-        return last is not None and (last.due_ms, last.fence) == (own.due_ms, own.fence)
 
 
 class JobCore(Participant):
@@ -116,6 +77,9 @@ class JobCore(Participant):
         schedule: when it is due.
         missed: what to do about occurrences that could not start in time.
         wall_ms: reads this machine's wall clock.
+        retries: how often a run that does not end well is tried again.
+        timeout_ms: the time limit of a run.
+        share: the other jobs of this client.
 
     Attributes:
         term: its latest contender.
@@ -123,6 +87,8 @@ class JobCore(Participant):
         remarks: log messages, which the caller removes.
         is_admitted: this process has been found to have the permissions that a leader needs.
         refusal: the service's latest refusal; the job tries again.
+        test_date_ms: a test's calendar, which replaces the dates of the machine and the cluster.
+        idle: while it leads and sleeps: the date of its last look, and that of its next run.
     """
 
     def __init__(
@@ -132,6 +98,9 @@ class JobCore(Participant):
         missed: Missed,
         wall_ms: Callable[[], int],
         *,
+        retries: int = 0,
+        timeout_ms: int | None = None,
+        share: JobShare | None = None,
         root: str = "",
         note: bytes = b"",
         acl: Sequence[AclEntry] = OPEN_ACL,
@@ -143,7 +112,12 @@ class JobCore(Participant):
         self.remarks: deque[str] = deque(maxlen=REMARKS_MAX)
         self.is_admitted = False
         self.refusal: QuorateError | None = None
-        self._wall_ms = wall_ms
+        self.test_date_ms: Callable[[], int] | None = None
+        self.idle: tuple[int, int | None] | None = None
+        self.retries, self._timeout_ms, self._wall_ms = retries, timeout_ms, wall_ms
+        self._share = share or JobShare()
+        self._process = 0
+        self._others: frozenset[str] = frozenset()  # as listed with the watch on PARENT
         self.term: Term | None = None
         self._claim: Claim | None = None  # until the record shows how it ended
         self._date_offset_ms = 0  # the date minus the client's clock
@@ -151,18 +125,20 @@ class JobCore(Participant):
         self._has_seen_record = False
         self._date = ClusterDate(SKEW_MAX_MS)
 
-    def finish(self, error: str, now_ms: int) -> None:
+    def finish(self, error: str, now_ms: int, where: str = "") -> None:
         """Record that the run has ended, with ``error`` or "". The caller must wake the job."""
         claim, self.running = self.running, None
         assert claim is not None
+        if claim.overrun:
+            error = f"{claim.overrun}. {error}" if error else claim.overrun
         outcome = FAILED if error else OK
         if not claim.term.is_sure(now_ms):
             reason = claim.term.lost or "its lease has run out"
             outcome, error = INTERRUPTED, f"the hold was lost during the run: {reason}. {error}"
             due = self.schedule.local(claim.occurrence.due_ms).isoformat()
             self._remark(f"the run due at {due} was interrupted: its hold was lost: {reason}")
-        claim.error = error.strip()
-        ended_ms = now_ms + self._date_offset_ms
+        ended_ms = self._date_ms(now_ms)
+        claim.failure = Failure(ended_ms, error.strip(), where)
         claim.occurrence = claim.occurrence._replace(outcome=outcome, ended_ms=ended_ms)
 
     def leave(self) -> None:
@@ -178,6 +154,7 @@ class JobCore(Participant):
 
     def run(self) -> Steps[None]:
         """Contend for the lock and lead the job until ``leave``, retrying after every error."""
+        self._share.note_open(self, self.core.now_ms, is_open=True)
         while self._claim is not None or not self.wants_out:
             try:
                 yield from self._take_part()
@@ -185,6 +162,7 @@ class JobCore(Participant):
                 yield self.core.now_ms + RETRY_MS
             except QuorateError as error:
                 yield from self._on_refusal(error)
+        self._share.note_open(self, self.core.now_ms, is_open=False)
         self._resign()
         self._unwatch(keep=())
         while self.term and self.term.stage is not Stage.OUT and self.term.error is None:
@@ -197,10 +175,14 @@ class JobCore(Participant):
             yield from self._conclude(self._claim)
         elif term is not None and term.error is not None:
             if term.stage is Stage.OUT:
-                self.term = None
+                self.term, self._process = None, term.process
             raise term.error.with_traceback(None)
         elif term is None or term.stage is Stage.OUT:
-            self.term = Term(self, root=self._root, note=self._note, acl=self._acl)
+            self._unwatch(keep=())
+            process = term.process if term else self._process
+            self.term = Term(
+                self, self._share, process, root=self._root, note=self._note, acl=self._acl
+            )
             self.scheduler.enter(self.term)
         elif not self.is_admitted and term.path and term.stage is not Stage.LEAVING:
             yield from self._check_permissions(term)
@@ -245,6 +227,8 @@ class JobCore(Participant):
 
     def _lead(self, term: Term) -> Steps[None]:
         """Bring the record up to date; then start a run, or sleep."""
+        if term.awaited_ms is None and (yield from self._hand_over()):
+            return
         try:
             stat = yield from ask(self._touch(term))
         except NoNode as error:
@@ -252,7 +236,8 @@ class JobCore(Participant):
             return
         self._set_date(stat.mtime)
         znode = yield from self._read_record()
-        date_ms = self.core.now_ms + self._date_offset_ms
+        orders = yield from self._read_orders(znode)
+        date_ms = self._date_ms(self.core.now_ms)
         found = job_record.decode(znode.data) if znode else None
         record = term.record = found or term.record or JobRecord(self.schedule.text, date_ms)
         if self._may_still_run(term, record, date_ms):
@@ -260,47 +245,80 @@ class JobCore(Participant):
             return
         restored_zxid = self.core.layout.restored_zxid if found and self.core.layout else 0
         restored_ms = job_record.restored_ms(term.fence, date_ms, restored_zxid)
-        agenda = Agenda(record, self.schedule, self.missed, date_ms, term.awaited_ms, restored_ms)
+        agenda = Agenda(
+            record,
+            self.schedule,
+            self.missed,
+            date_ms,
+            term.awaited_ms,
+            restored_ms,
+            orders,
+            self.retries,
+        )
         if found is None and self._has_seen_record:
             agenda.remarks.insert(0, "its record was deleted or overwritten; writing a new one")
         if not self._may_begin(term):
             return
         if agenda.due_ms is not None:
             yield from self._start(term, agenda, agenda.due_ms, znode)
-        elif agenda.record == found or (
-            yield from self._write(agenda.record, znode, term, agenda.remarks)
-        ):
-            self.refusal = None
-            term.awaited_ms = agenda.record.next_due_ms
-            yield from self._wait(term)
+            return
+        if agenda.takes_request or agenda.record != found:
+            taken = self._taking(agenda)
+            if not (yield from self._write(agenda.record, znode, term, agenda.remarks, taken)):
+                return
+        self.refusal = None
+        is_on_schedule = agenda.wake_ms == agenda.record.next_due_ms
+        term.awaited_ms = agenda.wake_ms if is_on_schedule else None
+        self.idle = date_ms, agenda.wake_ms
+        try:
+            yield from self._wait(term, agenda.wake_ms, orders)
+        finally:
+            self.idle = None
 
-    def _wait(self, term: Term) -> Steps[None]:
-        """Sleep until an occurrence, a turn at the clocks, or a change of the date or record."""
-        scheduler, lookout, read_ms = self.scheduler, self.scheduler.lookout, None
-        wake = partial(scheduler.wake, self)
+    def _wait(self, term: Term, wake_ms: int | None, orders: Orders) -> Steps[None]:
+        """Sleep until a run, a turn at the clocks, an order, or a change of the date or record."""
+        scheduler, lookout, restore_ms = self.scheduler, self.scheduler.lookout, None
+        wake, order = partial(scheduler.wake, self), PAUSED if orders.is_paused else REQUESTED
         with lookout.waiting(wake, self.core.now_ms):
-            while term.stage is Stage.HOLDING and self.scheduler is scheduler:
+            while term.stage is Stage.HOLDING and self.scheduler is scheduler and self.idle:
                 now_ms, turn_ms = self.core.now_ms, lookout.turn_ms(wake)
                 if turn_ms is not None and now_ms >= turn_ms:
                     lookout.take_turn(now_ms)
                     return
                 if abs(lookout.offset_ms - self._date_offset_ms) > SKEW_MAX_MS:
                     return  # the record may lie far in the future now
-                if (due_ms := term.awaited_ms) is not None:
-                    due_ms -= lookout.offset_ms
-                    if now_ms >= due_ms:
-                        return
-                    if now_ms < due_ms - DRIFT_MS:
-                        due_ms -= DRIFT_MS
-                if job_record.NAME not in self._watches:
-                    # Not at once: a short wait needs no watch, and a recursive delete needs time.
-                    read_ms = read_ms or now_ms + POLL_MS
-                if read_ms is None or now_ms < read_ms:
-                    yield min(filter(None, (due_ms, turn_ms, read_ms)), default=None)
-                elif (yield from self._watch_record()) == term.record:
-                    read_ms = None
-                else:
+                due_ms = None if wake_ms is None else wake_ms - lookout.offset_ms
+                if any(each is not None and now_ms >= each for each in (due_ms, restore_ms)):
                     return
+                is_soon = due_ms is not None and now_ms >= due_ms - SOON_MS
+                if due_ms is not None and now_ms < due_ms - DRIFT_MS:
+                    due_ms -= DRIFT_MS
+                if is_soon or restore_ms:
+                    yield min(filter(None, (due_ms, turn_ms, restore_ms)))
+                elif job_record.NAME not in self._watches or order not in self._watches:
+                    record, is_given = yield from self._watch_record(order)
+                    if record is None:  # not at once, since a recursive delete needs time
+                        restore_ms = self.core.now_ms + POLL_MS
+                    elif record != term.record or is_given != orders.is_paused:
+                        return
+                elif not (yield from self._hand_over()):
+                    calm_ms = self._share.calm_ms if self._share.calm_ms > now_ms else None
+                    yield min(filter(None, (due_ms, turn_ms, calm_ms)), default=None)
+
+    def _hand_over(self) -> Steps[bool]:
+        """Resign if this process leads more than its share of the jobs; return whether it has."""
+        if not self._share.has_spare:
+            return False
+        if PARENT not in self._watches:
+            listing = requests.children(*self._at())
+            self._watch(PARENT, listing)
+            (names,) = yield from self._read([listing])
+            others = job_record.processes(names or ())[1:]
+            # An earlier release would keep every job, and ignore its orders.
+            self._others = frozenset(others if all(others) else ())
+        if is_over := self._share.hands_over(self, self._others, self.core.now_ms):
+            self._resign()
+        return is_over
 
     def _touch(self, term: Term) -> requests.Request[Any]:
         """Build a no-op write, whose mtime is the service's date; later reads are not stale."""
@@ -309,11 +327,16 @@ class JobCore(Participant):
     def _set_date(self, service_ms: int) -> None:
         """Take the date from the local clock, or from the service if the two differ too much."""
         wall_ms, now_ms = self._wall_ms(), self.core.now_ms
+        if self.test_date_ms is not None:
+            wall_ms = service_ms = self.test_date_ms()
         self._date.note(service_ms, now_ms, now_ms)
         if warning := self._date.judge(wall_ms, now_ms):
             self._remark(warning)
         self._date_offset_ms = self._date.date_ms(wall_ms, now_ms) - now_ms
         self.scheduler.lookout.note(self._date_offset_ms)
+
+    def _date_ms(self, now_ms: int) -> int:
+        return self.test_date_ms() if self.test_date_ms else now_ms + self._date_offset_ms
 
     def _may_still_run(self, term: Term, record: JobRecord, date_ms: int) -> bool:
         """Whether to wait for the previous leader's run, which may be cut off rather than dead."""
@@ -328,37 +351,80 @@ class JobCore(Participant):
         return term.is_sure(self.core.now_ms) and not self.wants_out
 
     def _start(self, term: Term, agenda: Agenda, due_ms: int, znode: Znode | None) -> Steps[None]:
-        by = bytes(self._note).decode(errors="replace")
-        occurrence = Occurrence(due_ms, self.core.now_ms + self._date_offset_ms, by, term.fence)
-        claim = self._claim = Claim(term, agenda.record.last, occurrence)
-        term.worker = claim
-        claimed = agenda.record._replace(
-            last=occurrence, settled_ms=due_ms, next_due_ms=self.schedule.after(due_ms)
+        by, date_ms = bytes(self._note).decode(errors="replace"), self._date_ms(self.core.now_ms)
+        run = Occurrence(
+            due_ms, date_ms, by, term.fence, attempt=agenda.attempt, cause=agenda.cause
         )
-        is_claimed = yield from self._write(claimed, znode, term, agenda.remarks)
-        if is_claimed and self._may_begin(term):
-            self.running, self.refusal = claim, None
+        claim = self._claim = Claim(term, agenda.record, run)
+        term.worker = claim
+        taken = self._taking(agenda)
+        written = yield from self._write(agenda.claimed(run), znode, term, agenda.remarks, taken)
+        if written and not _has_new_order(znode, written) and self._may_begin(term):
+            self.running, self.refusal, term.awaited_ms = claim, None, None
+            claim.limit_ms = self._timeout_ms and self.core.now_ms + self._timeout_ms
             self.scheduler.report(self)
 
-    def _conclude(self, claim: Claim) -> Steps[None]:
-        """Record the end of the run, or give back a claim whose work has not started.
+    def _taking(self, agenda: Agenda) -> requests.Request[Any] | None:
+        return requests.delete(*self._at(REQUESTED), None) if agenda.takes_request else None
 
-        This needs no hold, only the record's version: a successor may be waiting for it.
-        """
+    def _conclude(self, claim: Claim) -> Steps[None]:
+        """Record the end of the run, or give back a claim whose work has not started."""
+        yield from self._limit(claim)
         while self.running is not None:
             yield None
-        term = claim.term
+        if (yield from self._record_outcome(claim)):
+            self._claim = claim.term.worker = None
+            if claim.term.stage is not Stage.HOLDING:
+                self._resign()
+
+    def _limit(self, claim: Claim) -> Steps[None]:
+        """Tell the work to stop at its time limit. If it does not, record its failure already."""
+        due_ms = claim.limit_ms
+        while due_ms is not None and self.running is not None:
+            if self.core.now_ms < due_ms:
+                yield due_ms
+            elif not claim.overrun:
+                claim.overrun = f"the run exceeded timeout_ms={self._timeout_ms}"
+                self.scheduler.report(self)
+                due_ms = self.core.now_ms + STOP_MS
+            else:
+                if claim.failure is None:
+                    text = f"{claim.overrun}, and has not stopped; the next run waits for it"
+                    self._remark(text)
+                    claim.failure = Failure(self._date_ms(self.core.now_ms), text)
+                    claim.occurrence = claim.occurrence._replace(outcome=FAILED)
+                with suppress(QuorateError):
+                    if (yield from self._record_outcome(claim)):
+                        return
+                due_ms = self.core.now_ms + REFUSED_RETRY_MS
+
+    def _record_outcome(self, claim: Claim) -> Steps[bool]:
+        """This needs no hold, only the record's version: a successor may be waiting for it."""
+        term, run = claim.term, claim.occurrence
         yield from ask(requests.sync(*self._at()))
         znode = yield from self._read_record()
         found = job_record.decode(znode.data) if znode else None
         record = found or (term.record if term.stage is Stage.HOLDING else None)
-        if record is not None and claim.is_last_in(record):
-            concluded, guard = _concluded(record, claim), None if found else term
-            if concluded != found and not (yield from self._write(concluded, znode, guard)):
-                return
-        self._claim = term.worker = None
-        if term.stage is not Stage.HOLDING:
-            self._resign()
+        if record is None or not claim.is_last_in(record):
+            return True
+        request, remarks = None, []
+        if run.outcome == RUNNING and run.cause == REQUEST and not claim.is_passed_in(record):
+            request = yield from self._request_again()
+        concluded = claim.concluded(record, self.retries)
+        if run.outcome != RUNNING and concluded.retry_ms and not record.retry_ms:
+            due = self.schedule.local(run.due_ms).isoformat()
+            remarks.append(f"the run due at {due} is tried again: {run.attempt} of {self.retries}")
+        guard = None if found else term
+        return concluded == found or bool(
+            (yield from self._write(concluded, znode, guard, remarks, request))
+        )
+
+    def _request_again(self) -> Steps[requests.Request[Any] | None]:
+        """Build the write that gives a request back, unless a newer one stands for it."""
+        (stat,) = yield from self._stats([REQUESTED])
+        wire_path, path = self._at(REQUESTED)
+        part = requests.create_part(wire_path, b"", READ_ACL)
+        return None if stat else requests.create(part, wire_path, path)
 
     # ---- the record ----------------------------------------------------------------------------
 
@@ -367,18 +433,36 @@ class JobCore(Participant):
         self._has_seen_record |= znode is not None
         return znode
 
-    def _watch_record(self) -> Steps[JobRecord | None]:
-        read = requests.get(*self._at(job_record.NAME))
-        self._watch(job_record.NAME, read)
-        (znode,) = yield from self._read([read])
+    def _read_orders(self, record: Znode | None) -> Steps[Orders]:
+        if record is None or not record.stat.num_children:
+            return NO_ORDERS
+        reads = [requests.exists(*self._at(name)) for name in (PAUSED, REQUESTED)]
+        paused, requested = yield from self._read(reads)
+        return Orders(paused is not None, requested and requested.ctime)
+
+    def _watch_record(self, order: str) -> Steps[tuple[JobRecord | None, bool]]:
+        """Read and watch the record, and whether this order is given."""
+        reads: list[requests.Request[Any]]
+        reads = [requests.get(*self._at(job_record.NAME)), requests.exists(*self._at(order))]
+        for name, read in zip((job_record.NAME, order), reads, strict=True):
+            self._watch(name, read)
+        znode, stat = yield from self._read(reads)
         if znode is None:  # then the read has left no watch
             self._forget(job_record.NAME)
-        return job_record.decode(znode.data) if znode else None
+        return job_record.decode(znode.data) if znode else None, stat is not None
 
     def _write(
-        self, record: JobRecord, old: Znode | None, guard: Term | None, remarks: Sequence[str] = ()
-    ) -> Steps[bool]:
-        """Replace the record; return False if it has changed since it was read."""
+        self,
+        record: JobRecord,
+        old: Znode | None,
+        guard: Term | None,
+        remarks: Sequence[str] = (),
+        order: requests.Request[Any] | None = None,
+    ) -> Steps[Stat | str | None]:
+        """Replace the record, and write ``order`` with it; None if either has changed meanwhile.
+
+        Return the record's new Stat, or its path if it had to be created.
+        """
         at, data = self._at(job_record.NAME), job_record.encode(record)
         write: requests.Request[Any]
         if old is None:
@@ -388,11 +472,15 @@ class JobCore(Participant):
             write = requests.create(requests.create_part(at[0], data, acl), *at)
         else:
             write = requests.set_data(*at, data, old.version)
-        (answer,) = yield [requests.Multi([guard.guard(), write] if guard else [write])]
+        parts = [*([guard.guard()] if guard else []), write, *([order] if order else [])]
+        (answer,) = yield [requests.Multi(parts)]
         if isinstance(answer, (BadVersion, NodeExists, NoNode)):
             if guard is not None and answer.part == 0:
                 guard.is_refuted_by(answer)
-            return False
+            return None
+        if isinstance(answer, QuotaExceeded) and record.history:  # it must not stop the job
+            shorter = record._replace(history=record.history[: len(record.history) // 2])
+            return (yield from self._write(shorter, old, guard, remarks, order))
         if isinstance(answer, OutcomeUnknown) or not isinstance(answer, QuorateError):
             for text in remarks:  # a retry may repeat them, which is better than losing them
                 self._remark(text)
@@ -400,16 +488,10 @@ class JobCore(Participant):
             raise answer
         if self.term is not None:
             self.term.record, self._has_seen_record = record, True
-        return True
+        written: Stat | str = answer[parts.index(write)]
+        return written
 
 
-def _concluded(record: JobRecord, claim: Claim) -> JobRecord:
-    """The record with its latest claim's outcome, or with that claim undone if it never ran."""
-    own = claim.occurrence
-    if own.ended_ms is None:
-        if record.last is None or record.last.outcome != RUNNING:  # a successor has passed it
-            return record
-        return record._replace(last=claim.before, settled_ms=own.due_ms - 1, next_due_ms=own.due_ms)
-    if own.outcome == OK:
-        return record._replace(last=own, usual_ms=own.ended_ms - own.started_ms)
-    return record._replace(last=own, error=job_record.Failure(own.ended_ms, claim.error))
+def _has_new_order(read: Znode | None, written: Stat | str) -> bool:
+    """Whether the record's children have changed between its read and its write."""
+    return read is not None and isinstance(written, Stat) and written.cversion != read.stat.cversion

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from functools import partial
-from typing import Final, Self, get_args
+from typing import TYPE_CHECKING, Final, Self, get_args
 from weakref import WeakValueDictionary
 
+from quorate.client.address import Duration, encode_path, milliseconds
 from quorate.client.core.agenda import Missed
 from quorate.client.core.job import JobCore
+from quorate.client.core.job_share import JobShare
 from quorate.client.core.participant import Stage
 from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
@@ -17,43 +20,106 @@ from quorate.client.job_work import Work, check_work
 from quorate.client.job_worker import JobWorker, run_shielded
 from quorate.client.placement import core_of
 from quorate.client.recipes.blocks import is_leaving
+from quorate.client.recipes.job_orders import JobOrders
+from quorate.client.run import RunInfo
 from quorate.client.schedule import Schedule
 from quorate.client.statements import Statement, entering, watched_exit
 from quorate.client.values import AclEntry, State
 from quorate.errors import UsageError
 
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+RETRIES_MAX: Final = 1_000_000
 ANSWER_MS: Final = 2_000
 """How long opening or closing a job waits for the service before it returns without an answer."""
 
 _WORKERS: Final[WeakValueDictionary[tuple[Engine, str], JobWorker]] = WeakValueDictionary()
 """The latest worker by client and path, to refuse a second job there, which would never run."""
 
+_SHARES: Final[WeakValueDictionary[tuple[Engine, int], JobShare]] = WeakValueDictionary()
+"""By client and process."""
+
 
 class Job:
-    """Makes this process a candidate to run a periodic job. Made by ``Client.job``."""
+    """A periodic job, made by ``Client.job``. Operate it, or open it to take part in it."""
 
     def __init__(
         self,
         engine: Engine,
         path: str,
-        work: Work,
-        schedule: Schedule,
+        work: Work | None,
+        schedule: Schedule | None,
         *,
+        client: Client,
         missed: Missed,
+        retries: int = 0,
+        timeout_ms: Duration | None = None,
         root: str,
         note: bytes | str | None,
         acl: Sequence[AclEntry],
     ) -> None:
-        check_work(work)
         if missed not in get_args(Missed):
             raise UsageError(f'missed is "once", "all" or "skip", not {missed!r}')
+        if type(retries) is not int or not 0 <= retries <= RETRIES_MAX:
+            raise UsageError(f"retries is a whole number up to {RETRIES_MAX:,}, not {retries!r}")
+        encode_path(path, root)
         self.path = path
         self._engine, self._work, self._note = engine, work, note
-        self._new_core = partial(
-            JobCore, path, schedule, missed, engine.wall_ms, root=root, acl=acl
-        )
-        self._new_core(note=engine.own_note(note))  # validates the arguments
+        self._orders = partial(JobOrders, client, engine, path)
         self._worker: JobWorker | None = None
+        if schedule is not None:
+            check_work(work)
+            self._new_core = partial(
+                JobCore,
+                path,
+                schedule,
+                missed,
+                engine.wall_ms,
+                retries=retries,
+                timeout_ms=None if timeout_ms is None else milliseconds("timeout_ms", timeout_ms),
+                root=root,
+                acl=acl,
+            )
+            self._new_core(note=engine.own_note(note))  # validates the arguments
+
+    async def run_now(self, *, timeout_ms: Duration | None = None) -> None:
+        """Ask the job's leader for one run: at once, or after a run in progress. Does not wait.
+
+        Requests that come before that run has begun share it.
+
+        Raises:
+            NoNode: there is no such job.
+            Refused: it is paused, or no process has it open that could serve the request.
+        """
+        await self._orders(timeout_ms).run_now()
+
+    async def pause(self, *, timeout_ms: Duration | None = None) -> bool:
+        """Let no process start a run until ``resume``; return False if it was paused already.
+
+        A run in progress goes on.
+
+        Raises:
+            NoNode: there is no such job.
+            Refused: a process of an earlier release has it open.
+        """
+        return await self._orders(timeout_ms).pause()
+
+    async def resume(self, *, timeout_ms: Duration | None = None) -> bool:
+        """End a pause; return False if there was none. ``missed`` says what is made up for.
+
+        Raises:
+            NoNode: there is no such job.
+        """
+        return await self._orders(timeout_ms).resume()
+
+    async def history(self, *, timeout_ms: Duration | None = None) -> list[RunInfo]:
+        """The last 10 runs and up to 20 earlier failures, the newest first.
+
+        Raises:
+            NoNode: there is no such job.
+        """
+        return await self._orders(timeout_ms).history()
 
     async def open(self) -> Self:
         """Become a candidate to run the job. ``async with`` does this, and closes at the end.
@@ -66,6 +132,8 @@ class Job:
         return await self._open(Statement())
 
     async def _open(self, statement: Statement) -> Self:
+        if self._work is None:
+            raise UsageError(f"to open the job {shown_path(self.path)}, give its work and schedule")
         if self._engine.front.is_closing:
             raise ClientClosed("this client is closed")
         former = _WORKERS.get((self._engine, self.path))
@@ -73,7 +141,8 @@ class Job:
             raise UsageError(
                 f"the job {shown_path(self.path)} is open already; give each job its own path"
             )
-        job = self._new_core(note=self._engine.own_note(self._note))
+        share = _SHARES.setdefault((self._engine, os.getpid()), JobShare())
+        job = self._new_core(note=self._engine.own_note(self._note), share=share)
         # A wait that ends at once, and raises unless the caller may use the client.
         await self._engine.until(job, lambda: False, self._engine.due(0))
         statement.on_end(self._engine.posting(abandoning(job)))

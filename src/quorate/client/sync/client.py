@@ -747,16 +747,20 @@ class Client:
     def job(
         self,
         path: str,
-        work: Callable[[Run], Any],
+        work: Callable[[Run], Any] | None = None,
         *,
         every_ms: Duration | None = None,
         cron: str | None = None,
         zone: str | ZoneInfo = "UTC",
         missed: Literal["once", "all", "skip"] = "once",
+        retries: int = 0,
+        timeout_ms: Duration | None = None,
         note: bytes | str | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Job:
         """A periodic job that one process runs: ``with client.job("/a", work, cron=...)``.
+
+        To operate a job from any process, give only its path: ``client.job("/a").run_now()``.
 
         Args:
             path: names the job; created if missing.
@@ -765,12 +769,25 @@ class Client:
             cron: or at the times of this expression; needs the extra ``cron``.
             zone: the time zone of ``cron`` and of ``run.due``.
             missed: of the occurrences that could not start in time, run the latest, all or none.
+            retries: how often to try a run again that has failed or was interrupted.
+            timeout_ms: cancel a run after this long; it has then failed.
             note: tells other clients who runs it; by default host and pid.
             acl: of the znodes that the job creates.
         """
-        schedule = schedule_of(every_ms, cron, zone)
+        is_path_only = not retries and all(it is None for it in (work, every_ms, cron, timeout_ms))
+        schedule = None if is_path_only else schedule_of(every_ms, cron, zone)
         return Job(
-            self._engine, path, work, schedule, missed=missed, root=self._root, note=note, acl=acl
+            self._engine,
+            path,
+            work,
+            schedule,
+            client=self,
+            missed=missed,
+            retries=retries,
+            timeout_ms=timeout_ms,
+            root=self._root,
+            note=note,
+            acl=acl,
         )
 
     def barrier(

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 
+from quorate.client.job_threads import run_on_new_loop
 from quorate.client.job_work import Awaiting, Worker
 
 
@@ -12,7 +12,7 @@ class JobWorker(Worker):
     """Runs a job for the blocking client. Async work gets a new event loop for each run."""
 
     def _complete(self, awaiting: Awaiting, _loop: object) -> object:
-        return asyncio.run(awaiting)
+        return run_on_new_loop(awaiting)
 
     def wait_idle(self) -> None:
         """Wait for the end of a run in progress."""

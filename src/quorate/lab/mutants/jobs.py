@@ -8,17 +8,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.client.core import job
+from quorate.client.core import agenda, job, job_term
 from quorate.client.core.agenda import Agenda
 from quorate.client.core.contender import ContenderCore
-from quorate.client.core.job import Claim, JobCore, Term
+from quorate.client.core.job import JobCore
+from quorate.client.core.job_term import Claim, Term
 from quorate.client.core.participant import Steps
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
 from quorate.lab.mutants.mutant import Group
-from quorate.protocol.job_record import JobRecord
+from quorate.protocol.job_record import RUNNING, JobRecord, Occurrence
 
 GROUP = Group("jobs", workload="jobs", faults=("none",))
+OPERATED = Group("operated jobs", workload="operated-jobs", faults=("none",))
 
 _JOBS = "documentation: jobs"
 
@@ -54,10 +56,10 @@ def runs_after_closing(self: JobCore, term: Term) -> bool:
     return term.is_sure(self.core.now_ms)
 
 
-@GROUP.mutant(job, "_concluded", _JOBS, clients=1)
-def keeps_an_unused_claim(original: Any, record: JobRecord, claim: Claim) -> Any:
+@GROUP.mutant(Claim, "concluded", _JOBS, clients=1)
+def keeps_an_unused_claim(original: Any, self: Claim, record: JobRecord, retries: int) -> Any:
     """A claim whose work has not started is given back."""
-    return record if claim.occurrence.ended_ms is None else original(record, claim)
+    return record if self.occurrence.outcome == RUNNING else original(self, record, retries)
 
 
 @GROUP.mutant(Agenda, "_note_interruption", _JOBS)
@@ -111,7 +113,7 @@ def hides_an_interruption(_self: Agenda) -> None:
 
 
 @GROUP.mutant(JobCore, "finish", _JOBS)
-def hides_a_failure(original: Any, self: JobCore, _error: str, now_ms: int) -> None:
+def hides_a_failure(original: Any, self: JobCore, _error: str, now_ms: int, _where: str) -> None:
     """A run that raises is recorded as failed."""
     original(self, "", now_ms)
 
@@ -135,9 +137,10 @@ def misses_in_silence(
     old: Any,
     guard: Any,
     _remarks: Sequence[str] = (),
+    order: Any = None,
 ) -> Any:
     """Occurrences that do not run are logged."""
-    return original(self, record, old, guard)
+    return original(self, record, old, guard, (), order)
 
 
 @GROUP.mutant(Agenda, "_adopt_schedule", _JOBS)
@@ -168,3 +171,56 @@ def stops_at_a_refusal(original: Any, self: JobCore, error: QuorateError) -> Any
     """A job whose write is refused keeps trying."""
     self.leave()
     return original(self, error)
+
+
+# ---- orders, retries and time limits -------------------------------------------------------------
+
+
+@OPERATED.mutant(Agenda, "_is_paused", _JOBS)
+def ignores_a_pause(_self: Agenda) -> bool:
+    """A leader that finds the job paused claims nothing."""
+    return False
+
+
+@OPERATED.mutant(job, "_has_new_order", _JOBS)
+def overlooks_a_late_pause(*_: Any) -> bool:
+    """A leader gives its claim back if a pause has come between its read and the claim."""
+    return False
+
+
+@OPERATED.mutant(JobCore, "_taking", _JOBS)
+def keeps_a_served_request(*_: Any) -> None:
+    """The claim of a requested run deletes the request."""
+
+
+@OPERATED.mutant(JobCore, "_request_again", _JOBS)
+def gives_back_no_request(*_: Any) -> Steps[None]:
+    """A request whose claim is given back is made again."""
+    yield []
+
+
+@OPERATED.mutant(Agenda, "_choose", _JOBS)
+def retries_for_ever(original: Any, self: Agenda, missed: Any) -> Any:
+    """Each retry counts towards the limit."""
+    due_ms = original(self, missed)
+    self.attempt = min(self.attempt, 2)
+    return due_ms
+
+
+@OPERATED.mutant(agenda, "retry_date_ms", _JOBS)
+def retries_no_dead_run(original: Any, run: Occurrence, *rest: Any) -> Any:
+    """A run whose process has died is tried again like one that has failed."""
+    return None if run.outcome == RUNNING else original(run, *rest)
+
+
+@OPERATED.mutant(job_term, "retry_date_ms", _JOBS)
+def retries_no_failure(*_: Any) -> None:
+    """A run that has failed is tried again."""
+
+
+@OPERATED.mutant(JobCore, "_limit", _JOBS)
+def goes_on_beside_an_overrun(original: Any, self: JobCore, claim: Claim) -> Steps[None]:
+    """The next run waits for one that has not stopped at its time limit."""
+    yield from original(self, claim)
+    if self.running is not None and claim.overrun:
+        self.running = None

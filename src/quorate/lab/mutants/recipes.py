@@ -104,9 +104,9 @@ async def closes_a_job_during_its_run(_self: Job, _worker: Any) -> None:
 
 
 @JOBS.mutant(Worker, "_finish", _JOBS)
-def swallows_the_error_of_a_run(original: Any, self: Worker, _error: str) -> None:
+def swallows_the_error_of_a_run(original: Any, self: Worker, _error: str, where: str) -> None:
     """An exception of the work reaches the job's record."""
-    original(self, "")
+    original(self, "", where)
 
 
 @VALUES.mutant(Cache, "get", "Chubby §2.7")

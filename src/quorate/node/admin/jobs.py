@@ -56,4 +56,8 @@ class JobList:
         fences = [each.czxid for each in contenders if each.ephemeral_owner in self._tree.sessions]
         record = znodes[path + _RECORD]
         data = (record.data or b"") if self._shows_records and is_public(record) else None
-        return job_status.describe(path.decode(errors="replace") or "/", data, fences, now_ms)
+        orders = [
+            each for each in job_record.ORDERS if self._tree.acl_of(path + f"/{each}".encode())
+        ]
+        shown = path.decode(errors="replace") or "/"
+        return job_status.describe(shown, data, fences, now_ms, orders)

@@ -29,6 +29,7 @@ const FAULTS = { // by kind of weakness or ill health
 
 const samples = new Map(); // by node: its latest statuses
 const absences = []; // { node, from, to }; `to` is null while the node is unreachable
+const openHistories = new Set(); // by the job's path, since the table is redrawn
 let actorsDue = 0; // without actors, the page seldom makes the node search for them
 
 const whyNot = (path) => (refused.has(path)
@@ -201,12 +202,26 @@ function showJobs(found, now) {
   const state = ({ state, healthy, reason }) => (healthy === false ? trouble(state) : reason ? state : `✓ ${state}`);
   const lastRun = ({ last, state }) => [when(last.started_ms), `: ${state === "died" ? "unknown" : last.outcome}`,
     small(last.ended_ms === null ? "" : `took ${duration(last.ended_ms - last.started_ms)} `, "on ", text(last.by))];
-  fillTable("jobs", ["job", "state", "last run", "next run", "last error"], (found?.jobs ?? []).map((job) => [
+  const nextRun = (job) => (job.paused ? "" : job.requested ? "requested"
+    : job.retry_ms ? ["retry ", when(job.retry_ms)] : job.next_due_ms === null ? "" : when(job.next_due_ms));
+  const pastRun = (run) => make("li", {}, `${new Date(run.started_ms).toLocaleString()}: `,
+    run.error ? trouble(run.outcome) : run.outcome,
+    run.attempt > 1 ? `, attempt ${run.attempt}` : "", run.cause === "request" ? ", on request" : "",
+    run.error ? small(text(run.error.text), " ", text(run.error.where)) : "");
+  const history = ({ path, history: runs }) => {
+    const failures = runs.filter((run) => run.error).length;
+    const summary = make("summary", {}, count(runs.length, "run"), failures ? `, ${failures} with an error` : "");
+    const details = make("details", { open: openHistories.has(path) }, summary, make("ul", {}, ...runs.map(pastRun)));
+    summary.onclick = () => (details.open ? openHistories.delete(path) : openHistories.add(path));
+    return details;
+  };
+  fillTable("jobs", ["job", "state", "last run", "next run", "last error", "history"], (found?.jobs ?? []).map((job) => [
     [make("b", {}, job.path), small(job.schedule ?? "")],
     [state(job), small(job.reason || count(job.processes, "process", "processes"))],
     job.last ? lastRun(job) : job.schedule === null ? "" : "none yet",
-    [job.next_due_ms === null ? "" : when(job.next_due_ms), small(job.missed ? `${count(job.missed, "occurrence")} missed so far` : "")],
+    [...[nextRun(job)].flat(), small(job.missed ? `${count(job.missed, "occurrence")} missed so far` : "")],
     job.error ? [text(job.error.text), small(when(job.error.date_ms))] : "",
+    job.history?.length ? history(job) : "",
   ]));
   let note = "";
   if (!found) note = whyNot("jobs");

@@ -10,14 +10,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from quorate.client.core.job import Claim, JobCore, Term
+from quorate.client.core.job import JobCore
+from quorate.client.core.job_term import Claim, Term
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.world import World
 from quorate.protocol import job_record
-from quorate.protocol.job_record import FAILED, OK, RUNNING, JobRecord, Occurrence
+from quorate.protocol.job_record import FAILED, OK, RUNNING, SCHEDULE, JobRecord, Occurrence
 from quorate.tree.tree import Tree
 
 EARLY_MAX_MS: Final = 120_000
@@ -65,9 +66,9 @@ class JobChecker:
         self._zxid = self._floor = 0
         self._data: bytes | None = None
         self._sessions: set[int] = set()
-        self._done: dict[int, Work] = {}  # by due date; what the record can still know of
-        self._by_claim: dict[tuple[int, int], Work] = {}
-        self._with_missed: set[tuple[int, int]] = set()
+        self._done: dict[object, Work] = {}  # by ``_purpose``; what the record can still know of
+        self._by_claim: dict[tuple[int, int, int], Work] = {}
+        self._with_missed: set[tuple[int, int, int]] = set()
         self._last: Occurrence | None = None  # in the newest valid version
         self._is_tampered = False
 
@@ -106,7 +107,8 @@ class JobChecker:
             is_claim = new.last is not None and new.last.outcome == RUNNING
             is_claim &= _key(new.last) != _key(old.last)
             if new.settled_ms >= old.settled_ms:
-                self.occurrences_are_accounted_for(old, new, is_claim=is_claim)
+                is_scheduled = is_claim and new.last is not None and new.last.cause == SCHEDULE
+                self.occurrences_are_accounted_for(old, new, is_claim=is_scheduled)
             elif Exemption.WRONG_DATES.excuses(not self.are_dates_right):
                 self._done.clear()
             if is_claim:
@@ -124,7 +126,7 @@ class JobChecker:
         self.one_wrong_clock_runs_nothing_early(work)
         self.missed_occurrences_are_logged(work, remarks)
         self.works.append(work)
-        self._done[work.claim.occurrence.due_ms] = work
+        self._done[_purpose(work)] = work
         self._by_claim[_key(work.claim.occurrence)] = work
 
     def has_started(self, claim: Claim) -> bool:
@@ -160,7 +162,7 @@ class JobChecker:
     @safety("documentation: jobs")
     def no_occurrence_runs_twice(self, work: Work) -> str | None:
         """No occurrence runs twice. If the record is destroyed, at least not under one leader."""
-        earlier = self._done.get(work.claim.occurrence.due_ms)
+        earlier = self._done.get(_purpose(work))
         if earlier is None:
             return None
         is_forgotten = self._is_tampered and earlier.claim.term is not work.claim.term
@@ -197,7 +199,7 @@ class JobChecker:
     @safety("documentation: jobs")
     def only_holders_claim(self, record: JobRecord, fences: list[int]) -> str | None:
         """An occurrence is claimed only while the claimant's znode exists."""
-        due_ms, fence = _key(record.last)
+        due_ms, fence, _ = _key(record.last)
         return None if fence in fences else f"{_show(due_ms)} was claimed without a znode"
 
     @safety("documentation: jobs")
@@ -238,19 +240,27 @@ class JobChecker:
         outcome = new.last.outcome if new.last and _key(new.last) == _key(claimed) else None
         if outcome in (OK, FAILED):
             ended_ms = new.last and new.last.ended_ms
-            is_true = work is not None and work.has_failed == (outcome == FAILED)
+            has_failed = work and (bool(work.claim.overrun) or work.has_failed)
+            is_true = has_failed == (outcome == FAILED)
             # Two failures can have the same date and text.
             is_new = new.error != old.error or (new.error and new.error.date_ms == ended_ms)
             is_true &= bool(is_new) if outcome == FAILED else new.error == old.error
             return None if is_true else f"{what} is wrongly recorded as {outcome}"
         if new.error == old.error:
-            is_given_back = work is None and new.settled_ms < claimed.due_ms
+            is_due = claimed.cause != SCHEDULE or new.settled_ms < claimed.due_ms
+            is_given_back = work is None and is_due
             return None if is_given_back else f"{what} has vanished from the record"
         return None if self._is_troubled(claimed.fence) else f"no fault has interrupted {what}"
 
 
-def _key(occurrence: Occurrence | None) -> tuple[int, int]:
-    return (occurrence.due_ms, occurrence.fence) if occurrence else (0, 0)
+def _key(occurrence: Occurrence | None) -> tuple[int, int, int]:
+    return occurrence.claim if occurrence else (0, 0, 0)
+
+
+def _purpose(work: Work) -> object:
+    """What runs only once: an attempt at an occurrence, or at a request of the same date."""
+    run = work.claim.occurrence
+    return run.due_ms, run.attempt, run.attempt == 1 and run.cause
 
 
 def _show(date_ms: int) -> str:

@@ -15,7 +15,7 @@ from quorate.lab.simulation.scenario import Scenario
 from quorate.lab.simulation.world import Rng
 from quorate.protocol.job_record import SKEW_MAX_MS
 
-WORKLOADS: Final = ("locks", "jobs", "caches", "feeds")
+WORKLOADS: Final = ("locks", "jobs", "operated-jobs", "caches", "feeds")
 """Those whose checks know that time can be missing."""
 
 TIMEOUT_MAX_MS: Final = 4_000
@@ -40,5 +40,5 @@ def with_disasters(rng: Rng, scenario: Scenario) -> Scenario:
         for node in draft.nodes:
             draft.add(at_us + draft.span(MS, 300 * MS), "restart", node)
     actions = sorted([*scenario.actions, *draft.actions], key=lambda action: action.at_us)
-    rest_us = SKEW_MAX_MS * MS if scenario.workload == "jobs" else 0  # no occurrence runs so long
+    rest_us = SKEW_MAX_MS * MS if "jobs" in scenario.workload else 0  # no occurrence runs so long
     return replace(scenario, actions=tuple(actions), calm_us=scenario.calm_us + rest_us)

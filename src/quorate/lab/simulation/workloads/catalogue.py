@@ -22,6 +22,10 @@ _WORKLOADS: dict[str, tuple[str, str]] = {
         "coordination servers and quorate's client: locks and elections",
     ),
     "jobs": ("jobs:JobsWorkload", "coordination servers and quorate's client: a periodic job"),
+    "operated-jobs": (
+        "operated_jobs:OperatedJobsWorkload",
+        "the same, with pauses, requests to run now, retries and time limits",
+    ),
     "caches": (
         "caches:CachesWorkload",
         "coordination servers and quorate's client: a cache, a counter, settings and members",

@@ -47,6 +47,7 @@ class JobsWorkload(ProgramWorkload):
 
     plan = staticmethod(JobPlan.draw_steps)
     parse_step = STEPS
+    FAILURE_RATE = 0.1
 
     def enter(self, stage: Stage) -> None:
         super().enter(stage)
@@ -115,13 +116,16 @@ class JobsWorkload(ProgramWorkload):
         async with self._mutexes[process]:
             while not (stop.is_set() or self._has_gone_on):
                 try:
-                    async with process.client.job(JOB, work, every_ms=period_ms, missed=missed):
-                        await stop.wait()
+                    await self._serve(process, stop, work=work, every_ms=period_ms, missed=missed)
                     self._checker.closing_waits_for_the_run(process)
                 except ClientClosed:
                     return
                 except NoAuth:  # the operator has made the record read-only
                     await sleep(100 * MS)
+
+    async def _serve(self, process: ClientProcess, stop: asyncio.Event, **arguments: Any) -> None:
+        async with process.client.job(JOB, **arguments):
+            await stop.wait()
 
     async def _work(self, process: ClientProcess, work_us: int, run: Run) -> None:
         work = next(
@@ -132,7 +136,7 @@ class JobsWorkload(ProgramWorkload):
         while world.now_us < end_us:
             with suppress(asyncio.CancelledError):
                 await sleep(end_us - world.now_us)
-        work.has_failed = rng.chance(0.1)
+        work.has_failed = rng.chance(self.FAILURE_RATE)
         self._report_event(process.name, f"ends {work}")
         if work.has_failed:
             raise RuntimeError
@@ -152,6 +156,8 @@ class JobsWorkload(ProgramWorkload):
                 self._checker.on_start(work, remarks)
                 remarks.clear()
 
+        if job.parent != JOB:
+            return
         remarks: list[str] = []
         self._jobs[job] = process
         job.observers.insert(0, on_change)  # before the client's own, which takes the remarks

@@ -1,0 +1,1 @@
+"""``quorate jobs``: shows and operates periodic jobs."""

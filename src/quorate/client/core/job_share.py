@@ -1,0 +1,56 @@
+"""Decides when a process hands a job that it leads to the next process in the job's queue.
+
+A process with 12 open jobs keeps 4 of those that 3 processes offer. It gives up any further one and
+queues again, so the job travels along its queue until it reaches a process with room. Only the
+job's lock matters for safety.
+
+Invariants:
+    * a process that leads one job keeps it
+    * a process hands a job to the same others only once in a row, so jobs come to rest even if
+      the processes have different jobs open
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+CALM_MS: Final = 1_000
+"""How long a process waits after it has opened or closed a job, since more are likely to follow."""
+
+
+class JobShare:
+    """The jobs of one client in one process.
+
+    Attributes:
+        calm_ms: before this time the process hands over nothing.
+    """
+
+    def __init__(self) -> None:
+        self.calm_ms = 0
+        self._handed_to: dict[object, frozenset[str]] = {}  # has every open job
+        self._led: set[object] = set()
+
+    def note_open(self, job: object, now_ms: int, *, is_open: bool) -> None:
+        """Record that a job was opened or closed."""
+        self.calm_ms = now_ms + CALM_MS
+        if is_open:
+            self._handed_to[job] = frozenset()
+        else:
+            self._handed_to.pop(job, None)
+
+    def note_lead(self, job: object, *, is_led: bool) -> None:
+        """Record whether this process leads a job."""
+        (self._led.add if is_led else self._led.discard)(job)
+
+    @property
+    def has_spare(self) -> bool:
+        """Whether the process leads more than one job, and so must know who else offers them."""
+        return len(self._led) > 1
+
+    def hands_over(self, job: object, others: frozenset[str], now_ms: int) -> bool:
+        """Whether to give up a job that these other processes offer too; if so, remember that."""
+        share = -(-len(self._handed_to) // (1 + len(others)))
+        if not others or len(self._led) <= share or now_ms < self.calm_ms:
+            return False
+        is_new, self._handed_to[job] = self._handed_to.get(job) != others, others
+        return is_new

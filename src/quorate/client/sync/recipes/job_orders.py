@@ -1,0 +1,104 @@
+# Written by tools/sync_twin.py from client/recipes/job_orders.py: change that one.
+"""What an operator does with a job: run it now, pause it, resume it, and read its history.
+
+An order is a child of the job's record (``protocol/job_record.py``), so giving one never competes
+with the leader's writes, however often the job runs.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from quorate.client.address import Duration, join
+from quorate.client.errors import NodeExists, NoNode, Refused, shown_path
+from quorate.client.run import RunInfo, info_of
+from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.follow import get_or_none
+from quorate.client.values import READ_ACL
+from quorate.protocol import job_record
+from quorate.protocol.job_record import PAUSED, REQUESTED, JobRecord
+
+if TYPE_CHECKING:
+    from quorate.client.sync.client import Client
+
+_RECORD_TRIES: Final = 30
+_RECORD_POLL_MS: Final = 100
+
+
+class JobOrders:
+    """One call of an operator, with its deadline. ``Job`` documents the methods."""
+
+    def __init__(
+        self, client: Client, engine: Engine, path: str, timeout_ms: Duration | None
+    ) -> None:
+        self._client, self._engine, self._path = client, engine, path
+        self._due_ms = engine.due(timeout_ms)
+
+    def run_now(self) -> None:
+        record, processes = self._read()
+        if record.is_command:
+            raise self._refusal("is run by `quorate lock --once-per`; run its command yourself")
+        self._require_this_release(processes)
+        if self._client.exists(join(self._path, PAUSED), timeout_ms=self._left_ms):
+            raise self._refusal("is paused; resume it first")
+        if not processes:
+            raise self._refusal("is open in no process; start one first")
+        self._give(REQUESTED)
+
+    def pause(self) -> bool:
+        record, processes = self._read()
+        if not record.is_command:
+            self._require_this_release(processes)
+        return self._give(PAUSED)
+
+    def resume(self) -> bool:
+        try:
+            self._client.delete(join(self._path, PAUSED), timeout_ms=self._left_ms)
+        except NoNode:
+            self._read()
+            return False
+        return True
+
+    def history(self) -> list[RunInfo]:
+        record, _ = self._read()
+        return [info_of(entry) for entry in job_record.history_of(record)]
+
+    @property
+    def _left_ms(self) -> int | None:
+        return self._engine.left(self._due_ms)
+
+    def _read(self) -> tuple[JobRecord, list[str]]:
+        """The record and the processes. The leader of a new job needs a moment to write one."""
+        client, at = self._client, join(self._path, job_record.NAME)
+        client.sync(self._path, timeout_ms=self._left_ms)
+        for _ in range(_RECORD_TRIES):
+            try:
+                names = client.children(self._path, timeout_ms=self._left_ms)
+            except NoNode:
+                break
+            znode = get_or_none(client, at, self._left_ms)
+            record, processes = znode and job_record.decode(znode.data), job_record.processes(names)
+            if record:
+                return record, processes
+            if not any(processes):
+                break
+            self._engine.sleep(_RECORD_POLL_MS)
+        reason = "no process has opened it yet, or its record is damaged"
+        raise NoNode(f"there is no job at {shown_path(self._path)}: {reason}", self._path)
+
+    def _give(self, order: str) -> bool:
+        try:  # without CREATE in its ACL it can have no child, which would keep it from going
+            self._client.create(join(self._path, order), acl=READ_ACL, timeout_ms=self._left_ms)
+        except NodeExists:
+            return False
+        return True
+
+    def _require_this_release(self, processes: list[str]) -> None:
+        if not all(processes):
+            raise self._refusal(
+                "is open in a process of an earlier release of quorate, which would ignore this; "
+                "upgrade or stop that process. A lock on the job's path looks the same"
+            )
+
+    def _refusal(self, reason: str) -> Refused:
+        return Refused(f"the job {shown_path(self._path)} {reason}")

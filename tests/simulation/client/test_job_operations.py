@@ -1,0 +1,285 @@
+"""Operating a job: run now, pause, history, retries, time limits, and the spread over processes."""
+
+import asyncio
+from collections import Counter
+from contextlib import AsyncExitStack
+from datetime import timedelta
+from itertools import pairwise
+
+import pytest
+
+import quorate
+from quorate.client.core.agenda import Agenda
+from quorate.client.core.job_share import JobShare
+from quorate.protocol import job_record
+from simulation.client.test_restores import back_up, now, restore, restored
+from support.mutants import catches
+from support.virtual_time import in_virtual_time, until
+
+PATH = "/jobs/report"
+DAY = timedelta(days=1)
+
+
+class Work:
+    """Notes its runs. The first ``failures`` raise, and each takes ``seconds``."""
+
+    def __init__(self, failures=0, seconds=0):
+        self.runs, self.times, self.failures, self.seconds = [], [], failures, seconds
+
+    async def perform(self, run):
+        self.runs.append(run)
+        self.times.append(now())
+        await asyncio.sleep(self.seconds)
+        if len(self.runs) <= self.failures:
+            raise KeyError(len(self.runs))
+
+
+async def outcomes(client):
+    return [(it.cause, it.attempt, it.outcome) for it in await client.job(PATH).history()]
+
+
+@in_virtual_time()
+async def test_a_request_runs_at_once_and_once(ann, bob):
+    """Also right after the job was opened. Requests during a run share the next one."""
+    work = Work(seconds=1)
+    async with ann.job(PATH, work.perform, every_ms=DAY):
+        began = now()
+        await bob.job(PATH).run_now()
+        await until(lambda: work.runs)
+        for _ in range(2):
+            await bob.job(PATH).run_now()
+        await asyncio.sleep(4)
+        await bob.job(PATH).run_now()
+        await asyncio.sleep(7)
+    assert [round(each - began) for each in work.times] == [0, 1, 4]
+    assert len({run.due for run in work.runs}) == 3
+    assert await outcomes(bob) == [("request", 1, "ok")] * 3
+
+
+@pytest.mark.parametrize(("missed", "made_up"), [("once", 1), ("all", 3), ("skip", 0)])
+@in_virtual_time()
+async def test_a_pause_outlasts_the_leader_and_misses_occurrences(ann, bob, missed, made_up):
+    """A paused job refuses a request, and ``missed`` says what follows the pause."""
+    work, job = Work(), bob.job(PATH)
+    async with ann.job(PATH, work.perform, every_ms=2_000, missed=missed):
+        await until(lambda: work.runs)
+        assert (await job.pause(), await job.pause()) == (True, False)
+        await asyncio.sleep(3)
+    async with bob.job(PATH, work.perform, every_ms=2_000, missed=missed):
+        with pytest.raises(quorate.Refused, match="resume it first"):
+            await job.run_now()
+        await asyncio.sleep(3.5)
+        assert len(work.runs) == 1
+        assert (await job.resume(), await job.resume()) == (True, False)
+        await asyncio.sleep(1.2)
+        assert len(work.runs) == 1 + made_up
+
+
+@in_virtual_time()
+async def test_an_order_that_nobody_would_follow_is_refused(client):
+    """A plain lock stands for a process of an earlier release."""
+    job = client.job(PATH)
+    for call in (job.run_now, job.pause, job.resume, job.history):
+        with pytest.raises(quorate.NoNode, match="there is no job at"):
+            await call()
+    with pytest.raises(quorate.UsageError, match="give its work and schedule"):
+        await job.open()
+    async with client.job(PATH, Work().perform, every_ms=DAY):
+        assert await job.history() == []
+    with pytest.raises(quorate.Refused, match="open in no process"):
+        await job.run_now()
+    async with client.lock(PATH):
+        for call in (job.run_now, job.pause):
+            with pytest.raises(quorate.Refused, match="earlier release"):
+                await call()
+    assert await client.children(f"{PATH}/__job__") == []
+
+
+@in_virtual_time()
+async def test_retries_wait_longer_each_time_and_end(client):
+    """They have the first attempt's ``due``, and the history says why and where each failed."""
+    work = Work(failures=9)
+    async with client.job(PATH, work.perform, every_ms=DAY, retries=3) as job:
+        await job.run_now()
+        await asyncio.sleep(20)
+    assert [round(b - a) for a, b in pairwise(work.times)] == [1, 2, 4]
+    assert [(run.due, run.attempt) for run in work.runs] == [
+        (work.runs[0].due, attempt) for attempt in (1, 2, 3, 4)
+    ]
+    newest = (await job.history())[0]
+    assert (newest.cause, newest.outcome, newest.error) == ("retry", "failed", "KeyError: 4")
+    assert newest.where.startswith("test_job_operations.py:")
+    assert newest.where.endswith(" in perform")
+
+
+@in_virtual_time()
+async def test_a_request_ends_the_wait_for_a_retry(client):
+    """The retry is the requested run, and a success ends the retries."""
+    work = Work(failures=3)
+    async with client.job(PATH, work.perform, every_ms=DAY, retries=9) as job:
+        await job.run_now()
+        await asyncio.sleep(4)
+        await job.run_now()
+        await asyncio.sleep(10)
+    assert round(work.times[-1] - work.times[0]) == 4
+    assert (await outcomes(client))[:2] == [("request", 4, "ok"), ("retry", 3, "failed")]
+
+
+@in_virtual_time()
+async def test_another_process_tries_an_interrupted_run_again(cluster, ann, bob):
+    """The first one is cut off, and cannot record anything."""
+    first, second = Work(seconds=60), Work()
+    async with ann.job(PATH, first.perform, every_ms=DAY, retries=1) as job:
+        async with bob.job(PATH, second.perform, every_ms=DAY, retries=1):
+            await job.run_now()
+            await until(lambda: first.runs)
+            with cluster.cut(ann):
+                await until(lambda: second.runs)
+        assert second.runs[0].due == first.runs[0].due
+    assert await outcomes(bob) == [("retry", 2, "ok"), ("request", 1, "interrupted")]
+
+
+@in_virtual_time()
+async def test_a_run_is_cancelled_at_its_time_limit(client):
+    """It has failed, so it is tried again; the process keeps the job."""
+    work = Work(seconds=60)
+    limit = timedelta(seconds=2)
+    async with client.job(PATH, work.perform, every_ms=DAY, timeout_ms=limit, retries=1) as job:
+        await job.run_now()
+        await asyncio.sleep(6)
+    assert work.runs[0].hold.lost == "the run exceeded timeout_ms=2000"
+    assert work.runs[0].hold.fence == work.runs[1].hold.fence
+    for run in await job.history():
+        assert (run.outcome, run.error) == ("failed", "the run exceeded timeout_ms=2000")
+        assert (round((run.ended - run.started) / limit), "in perform" in run.where) == (1, True)
+
+
+@catches("goes-on-beside-an-overrun")
+@in_virtual_time()
+async def test_a_run_that_ignores_its_limit_shows_as_failed_and_is_waited_for(client):
+    """No retry and no request runs beside it."""
+    starts, may_end = [], asyncio.Event()
+
+    async def work(run):
+        starts.append(run.attempt)
+        try:
+            await may_end.wait()
+        except asyncio.CancelledError:
+            await may_end.wait()
+
+    async with client.job(PATH, work, every_ms=DAY, timeout_ms=500, retries=1) as job:
+        await job.run_now()
+        await asyncio.sleep(3)
+        await job.run_now()
+        await asyncio.sleep(3)
+        newest, seen = (await job.history())[0], list(starts)
+        may_end.set()
+        assert seen == [1]
+        assert (newest.outcome, newest.ended, "not stopped" in newest.error) == (
+            "failed",
+            None,
+            True,
+        )
+        await until(lambda: starts == [1, 2])
+
+
+def serves_a_restored_request(patches):
+    patches.put(Agenda, "_drop_old_request", lambda _self: None)
+
+
+def retries_a_restored_run(patches):
+    patches.put(Agenda, "_retries_of", lambda self, _run: self._retries)
+
+
+@catches(serves_a_restored_request, retries_a_restored_run)
+@restored()
+async def test_a_restore_repeats_no_request_and_no_run(cluster, ann):
+    """The backup shows a run in progress and a request, and the old cluster finished both."""
+    work = Work(seconds=2)
+    async with ann.job(PATH, work.perform, every_ms=DAY, retries=2) as job:
+        await job.run_now()
+        await until(lambda: work.runs)
+        await job.run_now()
+        await back_up(cluster)
+        await until(lambda: len(work.runs) == 2)
+    await restore(cluster)
+    async with cluster.connect() as bob, bob.job(PATH, work.perform, every_ms=DAY, retries=2):
+        await asyncio.sleep(14)
+        assert len(work.runs) == 2
+        await bob.job(PATH).run_now()
+        await until(lambda: len(work.runs) == 3)
+
+
+@in_virtual_time()
+async def test_a_full_quota_shortens_the_history_and_stops_no_run(client):
+    """The quota is ZooKeeper's, which has no reserve."""
+    work = Work()
+    await client.ensure(PATH)
+    for name, data in (("limits", b"count=-1,bytes=-1;byteHardLimit=900"), ("stats", b"")):
+        await client.update(f"/zookeeper/quota{PATH}/zookeeper_{name}", lambda _, data=data: data)
+    async with client.job(PATH, work.perform, every_ms=100) as job:
+        await asyncio.sleep(2.05)
+    assert len(work.runs) == 20
+    assert 1 < len(await job.history()) < job_record.RECENT_RUNS
+
+
+# ---- the spread over processes -------------------------------------------------------------------
+
+
+async def offer(stack, client, name, numbers):
+    for number in numbers:
+        job = client.job(f"/jobs/{number}", Work().perform, every_ms=DAY, note=name)
+        await stack.enter_async_context(job)
+
+
+async def leaders(client, count):
+    """After the jobs have had time to move: the first contender of each."""
+    await asyncio.sleep(2)
+    return [(await client.lock(f"/jobs/{number}").contenders())[0] for number in range(count)]
+
+
+def shares(found):
+    return sorted(Counter(each.note for each in found).values())
+
+
+@pytest.mark.parametrize("groups", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_twelve_jobs_spread_evenly_as_processes_come_and_go(groups):
+    """Also if each group has only a few of them."""
+
+    @in_virtual_time(groups=groups)
+    async def scenario(cluster, ann, bob):
+        await ann.ensure("/jobs")
+        if groups > 1:
+            await ann.spread("/jobs")
+        async with AsyncExitStack() as stack:
+            await offer(stack, ann, "ann", range(12))
+            await offer(stack, bob, "bob", range(12))
+            assert shares(await leaders(ann, 12)) == [6, 6]
+            async with cluster.connect() as carl, AsyncExitStack() as own:
+                await offer(own, carl, "carl", range(12))
+                assert shares(await leaders(ann, 12)) == [4, 4, 4]
+            assert shares(await leaders(ann, 12)) == [6, 6]
+
+    scenario()
+
+
+def forgets_to_whom_it_has_handed_over(patches):
+    original = JobShare.hands_over
+
+    def hands_over(self, job, others, now_ms):
+        if is_over := original(self, job, others, now_ms):
+            self.note_open(job, now_ms, is_open=True)
+        return is_over
+
+    patches.put(JobShare, "hands_over", hands_over)
+
+
+@catches(forgets_to_whom_it_has_handed_over)
+@in_virtual_time()
+async def test_jobs_come_to_rest_among_processes_with_different_jobs(ann, bob):
+    """Each leads more than half of its jobs, whoever has the one that they share."""
+    async with AsyncExitStack() as stack:
+        await offer(stack, ann, "ann", [0, 1, 2])
+        await offer(stack, bob, "bob", [0, 3, 4])
+        before = await leaders(ann, 1)
+        assert await leaders(ann, 1) == before
