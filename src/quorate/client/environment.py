@@ -37,10 +37,6 @@ class Environment:
         """What a client with these settings opens with now. ``stand_ins.py`` replaces it."""
         return settings, tls
 
-    def start_over(self) -> None:
-        """End the client's session from any thread, so that the next one asks for ``target``."""
-        raise NotImplementedError
-
     def noted(self, make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
         """Wrap the factory ``make`` so that it gets ``note=``, the data of a participant's znode.
 

@@ -15,14 +15,13 @@ from typing import Any, Final, TypeVar
 from quorate.client.address import Duration, encode_user, milliseconds
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.login import Login
-from quorate.client.environment import Environment
 from quorate.client.hosts import read_hosts
-from quorate.client.stand_ins import follow
+from quorate.client.stand_ins import Following, follow
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
 
-E = TypeVar("E", bound=Environment)
+E = TypeVar("E", bound=Following)
 
 SERVERS_VARIABLE: Final = "QUORATE_SERVERS"
 AUTH_VARIABLE: Final = "QUORATE_AUTH"

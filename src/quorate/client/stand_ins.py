@@ -14,12 +14,19 @@ import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Protocol
 
 from quorate.client.address import encode_user, parse_hosts
 from quorate.client.core.effects import SessionSettings
-from quorate.client.environment import Environment, Target
+from quorate.client.environment import Target
 from quorate.errors import UsageError
+
+
+class Following(Protocol):
+    """The engine of either client."""
+
+    def start_over(self) -> None:
+        """End the client's session from any thread, so that the next one asks for ``target``."""
 
 
 @dataclass(eq=False)
@@ -38,11 +45,11 @@ class StandIn:
 _STAND_INS: Final[list[StandIn]] = []
 _EXPECTED: Final[list[None]] = []
 """Has an item while a test runs that has a stand-in, also before that starts and after it ends."""
-_FOLLOWERS: Final[weakref.WeakKeyDictionary[Environment, str]] = weakref.WeakKeyDictionary()
+_FOLLOWERS: Final[weakref.WeakKeyDictionary[Following, str]] = weakref.WeakKeyDictionary()
 """The engines that follow, with their chroots."""
 
 
-def follow(engine: Environment, root: str, read: Callable[[str], SessionSettings]) -> None:
+def follow(engine: Following, root: str, read: Callable[[str], SessionSettings]) -> None:
     """Make an engine follow. ``read`` gives its settings for other hosts, without any variable."""
     vars(engine)["target"] = _Follower(read).target
     _FOLLOWERS[engine] = root

@@ -76,6 +76,7 @@ def lasting():
 def test_each_test_has_its_node_whatever_the_order_of_fixtures(
     web, lasting, quorate_server, number
 ):
+    """Both clients, their recipes and a client that stays open begin anew in each test."""
     blocking.create("/limit", b"%d" % number, acl=[*quorate.CREATOR_ACL, *quorate.OPEN_ACL])
     assert limit.get() == int(cache.get().data) == number
     assert lasting.call(plain.get, "/limit").data == b"%d" % number
@@ -87,6 +88,7 @@ def test_each_test_has_its_node_whatever_the_order_of_fixtures(
 
 
 def test_a_second_test_client_runs_the_lifespan_again(quorate_server):
+    """The job and the worker run again; without the lifespan, the error says what is missing."""
     for number in (1, 2):
         ran.clear()
         with TestClient(app) as web:
@@ -97,6 +99,8 @@ def test_a_second_test_client_runs_the_lifespan_again(quorate_server):
 
 
 def test_the_blocking_client_reaches_the_fixtures_workers_and_children_follow(quorate_actors):
+    """All use the chroot of the variable."""
+
     async def story():
         async with quorate_actors([Cart]):
             assert await asyncio.to_thread(blocking.actor("bob", Cart).add) == 1
@@ -116,6 +120,7 @@ def too_early():
 
 @pytest.mark.quorate_server(tick="1s")
 def test_a_node_with_settings_waits_for_other_fixtures(monkeypatch, too_early, quorate_server):
+    """Those are refused meanwhile, and a variable that the test sets counts for new clients."""
     with QuorateServer() as other:
         monkeypatch.setenv("QUORATE_SERVERS", other.hosts)
         with quorate.connect_sync() as own:
@@ -127,6 +132,7 @@ def test_a_node_with_settings_waits_for_other_fixtures(monkeypatch, too_early, q
 
 
 def test_without_the_fixture_the_variables_are_back_but_the_client_is_not():
+    """A client that has followed never returns to production."""
     for name in ("QUORATE_SERVERS", "QUORATE_AUTH"):
         assert os.environ[name] == PRODUCTION[name]
     with pytest.raises(quorate.UsageError, match="request quorate_server"):
@@ -142,4 +148,5 @@ class TestOneNodeForMany:
 
     @pytest.mark.parametrize("number", [1, 2])
     def test_an_own_fixture_of_that_name_is_followed(self, quorate_server, number):
+        """It may have a wider scope."""
         assert blocking.counter("/tests").add() == number
