@@ -72,6 +72,22 @@ async def test_new_znodes_get_an_acl_that_was_set_meanwhile(on, monkeypatch):
 
 
 @staged
+async def test_receipts_and_delayed_messages_follow_the_acl_of_the_actors(on):
+    """Those from before it was narrowed too, since they hold results and arguments."""
+    ann = await on.connect(auth=ANN)
+    await on.worker(Safe, client=ann)
+    for key in ("before", "after"):
+        await ann.actor("a", Safe, idempotency_key=f"call {key}").add()
+        await ann.send(ann.actor("a", Safe, idempotency_key=key, delay_ms=600_000).add)
+        if key == "before":
+            await ann.set_acl("/actors", quorate.CREATOR_ACL)
+            await asyncio.sleep(11)
+    folders = [f"/actors/Safe/{partition_of('a', 4)}/{it}" for it in ("receipts", "inbox")]
+    paths = [f"{folder}/{name}" for folder in folders for name in await ann.children(folder)]
+    assert [(await ann.get_acl(it)).entries[0].scheme for it in paths] == ["digest"] * 6
+
+
+@staged
 async def test_a_short_secret_stops_no_running_worker(on, caplog):
     """It says so, and callers come back once the secret is deleted."""
     on.partitions = 64

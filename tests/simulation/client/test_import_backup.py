@@ -292,6 +292,21 @@ async def test_a_running_worker_takes_up_an_actor_that_came_back(on):
 
 
 @staged
+async def test_idempotency_keys_come_back_with_their_actor(on):
+    """They expire as before. A delayed message is skipped, like any other."""
+    worker, keyed = await on.worker(Purse), on.client.actor("a", Purse, idempotency_key="k")
+    await keyed.add()
+    await on.client.send(on.client.actor("a", Purse, delay_ms=60_000).add)
+    saved = backup(on.server, "/test")
+    await worker.close()
+    await on.client.delete("/actors", recursive=True)
+    assert (await bring(on.server, saved, "/test")).skipped == 1
+    await on.worker(Purse)
+    assert (await keyed.add(), await on.client.actor("a", Purse).add()) == (1, 2)
+    assert on.server.tree().has_ttl()
+
+
+@staged
 async def test_the_next_worker_runs_an_imported_reminder_without_a_call(on):
     """The import asks for that restart."""
     worker = await on.worker(Purse)
