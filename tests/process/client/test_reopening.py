@@ -78,10 +78,12 @@ def test_an_asyncio_client_opens_again_on_another_loop(groups):
             await asyncio.gather(feed.next(), member.open(), job.open())
             await cache.set(b"%d" % hold.fence)
             assert int((await cache.get()).data) == await setting.get() == hold.fence
+            assert int((await unentered.get()).data) == hold.fence
+            left = await client.job("/left", print, every_ms=10**9).open()
             assert await counter.add() == (2 if earlier else 1)
             if earlier:
-                old_hold, old_feed, old_member = earlier
-                await asyncio.gather(old_hold.release(), old_member.close())
+                old_hold, old_feed, old_member, old_job = earlier
+                await asyncio.gather(old_hold.release(), old_member.close(), old_job.close())
                 with pytest.raises(quorate.ClientClosed):
                     await old_feed.next()
                 await old_feed.close()
@@ -92,7 +94,7 @@ def test_an_asyncio_client_opens_again_on_another_loop(groups):
                 await feed.next(timeout_ms=30_000)
                 assert (old_hold.is_sure, hold.is_sure) == (False, True)
                 assert len(await members.get()) == 1
-            return hold, feed, member
+            return hold, feed, member, left
 
     with QuorateServer(groups=groups, objects="quorate.objects.shipped:Counter") as server:
         client = quorate.connect(server.hosts)
@@ -100,6 +102,7 @@ def test_an_asyncio_client_opens_again_on_another_loop(groups):
         cache, setting = client.cache("/value"), client.follow("/value", int)
         job = client.job("/job", print, every_ms=10**9)
         counter = client.object("/counter", shipped.Counter)
+        unentered = client.cache("/value")
         earlier = asyncio.run(live(None))
         with pytest.raises(quorate.ClientClosed, match="with TestClient"):
             asyncio.run(client.get("/"))
