@@ -70,6 +70,7 @@ def test_each_occurrence_is_sent_once_across_a_pause_a_kill_and_a_deployment(pro
         programs.wait(lambda: len(contenders()) == count, f"{count} beats have the job")
 
     deploy("seconds=30", "seconds=0.5")
+    deploy("{to}", "{to} by {send_report.request.delivery_info['routing_key']}")
     programs.start(*programs.shown("celery -A tasks worker -Q celery,mail"), "--pool=solo")
     start_beat()
     start_beat()
@@ -91,6 +92,8 @@ def test_each_occurrence_is_sent_once_across_a_pause_a_kill_and_a_deployment(pro
         paused.terminate()
         assert paused.wait(PATIENCE) == 0
         last = sender(other_than=paused)
+        programs.run(f"quorate jobs run {JOBS}/report")
+        programs.wait(lambda: "report to sales by mail" in programs.log, "the report is sent")
         last.terminate()
         assert last.wait(PATIENCE) == 0
 

@@ -1,4 +1,4 @@
-"""The spans of the blocking client's locks. tests/simulation/client has what both clients share."""
+"""The spans of the blocking client. tests/simulation has what both clients share."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -7,6 +7,7 @@ import pytest
 from opentelemetry.sdk.trace import SpanProcessor
 
 import quorate
+from simulation.actors.test_spans import Till
 from support.harness import PATIENCE, wait_until
 
 pytestmark = pytest.mark.process
@@ -40,3 +41,11 @@ def test_an_exporter_that_hangs_on_a_lost_hold_does_not_stop_the_client(traces, 
             client.lock("/l").acquire(timeout_ms=int(PATIENCE * 1000)).release()
         finally:
             may_go_on.set()
+
+
+def test_a_message_has_a_span_in_both_of_its_forms(traces, hosts):
+    """Its parent is current in the calling thread, and not in the client's."""
+    with quorate.connect_sync(hosts) as client, traces.span("request") as request:
+        client.actor("a", Till).send(Till.add, 1)
+        client.send(client.actor("a", Till).add, 1)
+    assert [it.parent for it in traces.named("send Till.add")] == [request.get_span_context()] * 2

@@ -58,7 +58,7 @@ def test_systemd_understands_the_units(tmp_path: Path) -> None:
     assert (done.returncode, about_ours) == (0, []), done.stderr
 
 
-@pytest.mark.parametrize(("page", "example"), [("celery.md", "beat")])
+@pytest.mark.parametrize(("page", "example"), [("celery.md", "beat"), ("django.md", "django_shop")])
 def test_the_listings_of_a_frameworks_page_are_files_of_its_example(
     page: str, example: str
 ) -> None:

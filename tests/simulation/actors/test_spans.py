@@ -78,7 +78,8 @@ async def test_a_trace_goes_through_a_call_and_the_calls_that_it_awaits(on, trac
 @staged
 async def test_commands_that_share_a_save_keep_their_own_contexts(on, traces):
     """One whose caller does not trace begins a trace of its own."""
-    await on.worker(Till)
+    with traces.span("start-up"):
+        await on.worker(Till)
     untraced = await on.connect()
     untraced._engine.is_traced = False
     await untraced.actor("a", Till).add(0)

@@ -2,6 +2,7 @@
 
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
@@ -89,3 +90,21 @@ def test_a_schedule_without_known_times_is_refused(make):
     """The error names the entry."""
     with pytest.raises(UsageError, match="the entry 'entry'"):
         times(make)
+
+
+def test_a_crontab_entry_is_not_sent_after_its_starting_deadline(monkeypatch):
+    """Its run fails, so that the job's history tells."""
+    from celery import Celery, schedules
+
+    from quorate.beat import Scheduler
+
+    app, sent = Celery(broker="memory://", set_as_current=False), []
+    app.conf.beat_cron_starting_deadline = 600
+    app.conf.beat_schedule = {"entry": {"task": "task", "schedule": schedules.crontab()}}
+    scheduler = Scheduler(app)
+    monkeypatch.setattr(scheduler, "_send", lambda *given: sent.append(given))
+    entry, now = scheduler.schedule["entry"], datetime.now(UTC)
+    with pytest.raises(TimeoutError, match="beat_cron_starting_deadline"):
+        scheduler._run(entry, SimpleNamespace(due=now - timedelta(minutes=11)))
+    scheduler._run(entry, SimpleNamespace(due=now))
+    assert sent == [(entry, now)]
