@@ -4,6 +4,7 @@ A name is a path read backwards. The nodes stand at ``/zookeeper``, which is res
 
 Invariants:
     * a lookup changes nothing, and reads a bounded number of children for each label
+    * long lookups call ``Work.pulse``, so that they cost no leader
     * a name is denied only if no name exists below it (RFC 8020), and only by its owner
     * what the zone remembers only saves work: each answer is read from the tree
 """
@@ -11,10 +12,9 @@ Invariants:
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from ipaddress import ip_address
-from itertools import islice
-from typing import Final, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice
+from typing import Final, NamedTuple, TypeVar
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, SHARED, queue
 from quorate.service.server import CoordinationServer
@@ -23,6 +23,8 @@ from quorate.tree.rights import LOOK_UP
 from quorate.tree.tree import Tree
 from quorate.tree.znode import Znode, is_public
 
+T = TypeVar("T")
+
 NODES: Final = b"zookeeper"
 ALIAS: Final = b"host"
 CHILDREN_MAX: Final = 20_000
@@ -30,12 +32,16 @@ SEARCH_MAX: Final = 1_000
 """Among so many children the first member is looked for, a leader, or a name with capitals."""
 NOTE_BYTES_MAX: Final = 1_024
 
-_HOST_NAME: Final = re.compile(r"(?:[a-z0-9_-]{1,63}\.)*(?![0-9]+$)[a-z0-9_-]{1,63}")
-_NOTE: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([^:]{1,253}?)\.?):([0-9]{1,5})")
-_USUAL_NOTE: Final = re.compile(rb"\.".join([rb"(0|[1-9][0-9]{0,2})"] * 4) + rb":([0-9]{1,5})")
+# One query may parse a whole large group, so this never backtracks, and ``ipaddress`` is not used.
+_NOTE: Final = re.compile(
+    rb"\s*+(?:(?:\[([0-9a-fA-F:.]{2,45}+)\]|([0-9a-zA-Z_.-]{1,254}+)):([0-9]{1,5}+)"
+    rb"|([0-9a-fA-F:.]{2,45}+|(?i:localhost)))\s*+"
+)
+_IPV4: Final = re.compile(r"\.".join([r"(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"] * 4))
 _ADDRESS_LABEL: Final = re.compile(rb"[0-9]{1,3}(?:-[0-9]{1,3}){3}|[0-9a-f]{32}")
 _MEMBER: Final = re.compile(MEMBER.encode() + rb"[0-9]{10,19}$")
 _HINT_BYTES_MAX: Final = 512
+_PULSE_EVERY: Final = 256
 _PARSE_COST: Final = 2
 """Parsing a note takes as long as reading so many children."""
 
@@ -60,28 +66,49 @@ class Target(NamedTuple):
     label: bytes = ALIAS
 
 
-def target_of(note: bytes) -> Target | None:
+def _target_in(note: re.Match[bytes]) -> Target | None:
     """Read ``host:port``, ``[IPv6]:port`` or an IP address; None if it cannot be dialled."""
-    if usual := _USUAL_NOTE.fullmatch(note):  # ``ip_address`` is slow for a large group
-        *parts, port = map(int, usual.groups())
-        if 0 < max(parts) <= 0xFF and port <= 0xFFFF:
-            text = note.partition(b":")[0]
-            return Target(text.decode(), port, bytes(parts), text.replace(b".", b"-"))
-    host, port = note.decode("ascii", "replace").strip().lower(), 0
-    if found := _NOTE.fullmatch(host):
-        host, port = found[1] or found[2], int(found[3])
-    if port > 0xFFFF or "%" in host:
+    bracketed, name, digits, bare = note.groups()
+    host = (bracketed or bare or name.removesuffix(b".")).decode().lower()
+    if (port := int(digits or 0)) > 0xFFFF:
         return None
     if host == "localhost":
         host = "127.0.0.1"
-    elif _HOST_NAME.fullmatch(host):
-        return Target(host, port) if port else None
-    try:
-        address = ip_address(host).packed
-    except ValueError:
-        return None
-    label = host.replace(".", "-") if len(address) == 4 else address.hex()
+    if ":" in host:
+        address = _ipv6(host)
+        label = address.hex()
+    elif address := _ipv4(host):
+        label = host.replace(".", "-")
+    else:
+        return Target(host, port) if port and _is_host_name(host) else None
     return Target(host, port, address, label.encode()) if any(address) else None
+
+
+def _is_host_name(text: str) -> bool:
+    labels = text.split(".")
+    is_short = len(text) <= 253 and max(map(len, labels)) <= 63
+    return is_short and all(labels) and not labels[-1].isdigit()
+
+
+def _ipv4(text: str) -> bytes:
+    return bytes(map(int, found.groups())) if (found := _IPV4.fullmatch(text)) else b""
+
+
+def _ipv6(text: str) -> bytes:
+    """The address in a text of hexadecimal digits, colons and dots; empty if it has none."""
+    if "." in text:
+        front, _, last = text.rpartition(":")
+        if "." in front or not (end := _ipv4(last)):
+            return b""
+        text = f"{front}:{end.hex(':', 2)}"
+    head, gap, tail = text.partition("::")
+    groups, rest = head.split(":") if head else [], tail.split(":") if tail else []
+    if gap:
+        groups += ["0"] * max(8 - len(groups) - len(rest), 1) + rest
+    if len(groups) != 8 or "" in groups:
+        return b""
+    digits = ("%4s" * 8 % tuple(groups)).replace(" ", "0")
+    return bytes.fromhex(digits) if len(digits) == 32 else b""
 
 
 def ready_notes(
@@ -145,7 +172,9 @@ class Zone:
     def targets(self, notes: Iterable[bytes]) -> list[Target]:
         """Where these notes point, without those that cannot be dialled."""
         known = self._targets.get
-        return [target for note in notes if (target := known(note) or self._target(note))]
+        return [
+            found for note in self._paced(notes) if (found := known(note) or self._target(note))
+        ]
 
     def find(self, labels: Sequence[bytes], *, needs_notes: bool = True) -> Found | None:
         """What a name stands for; None if it does not exist.
@@ -180,15 +209,27 @@ class Zone:
             case [b"_tcp" | b"_udp", service] if notes and service.startswith(b"_"):
                 return Found(notes, group)
             case [label] if label == ALIAS or _ADDRESS_LABEL.fullmatch(label):
-                notes = [note for note in notes if self._label(note) == label]
+                notes = [note for note in self._paced(notes) if self._label(note) == label]
                 return Found(notes, group, label == ALIAS) if notes else None
         return None
 
+    def _paced(self, items: Iterable[T]) -> Iterator[T]:
+        """The same items, with a pulse before each few."""
+        rest = iter(items)
+
+        def step() -> list[T]:
+            self.tree.state.work.pulse()
+            return list(islice(rest, _PULSE_EVERY))
+
+        return chain.from_iterable(iter(step, []))
+
     def _target(self, note: bytes) -> Target | None:
         if note not in self._targets:
+            if (found := _NOTE.fullmatch(note)) is None:
+                return None  # as quick as remembering it
             if len(self._targets) >= 2 * CHILDREN_MAX:
-                self._targets.clear()
-            self._targets[note] = target_of(note)
+                self._targets = dict(islice(self._targets.items(), CHILDREN_MAX // 2, None))
+            self._targets[note] = _target_in(found)
             self.children_read += _PARSE_COST
         return self._targets[note]
 
@@ -203,11 +244,11 @@ class Zone:
             if notes and self._label(notes[0]) == label:
                 return notes
         shown = self._notes(path)
-        labels = list(map(self._label, shown.values()))
+        labels = list(map(self._label, self._paced(shown.values())))
         if len(self._hints) >= CHILDREN_MAX:
             self._hints.clear()
         if any(map(_is_member, shown)):  # a leader can be displaced and stay a child
-            for each, child in zip(labels, shown, strict=True):
+            for each, child in self._paced(zip(labels, shown, strict=True)):
                 if len(child) <= _HINT_BYTES_MAX:
                     self._hints[path + b"/" + each] = child
         return [note for each, note in zip(labels, shown.values(), strict=True) if each == label]
@@ -269,7 +310,7 @@ class Zone:
     def _granted(self, path: bytes, children: list[bytes]) -> list[bytes]:
         if self._is_granted(path, READ):
             return children
-        return [at for at in children if self._is_granted(at, LOOK_UP)]
+        return [at for at in self._paced(children) if self._is_granted(at, LOOK_UP)]
 
     def _is_granted(self, path: bytes, permission: int) -> bool:
         """A query has no login, so only the grants to ``world:anyone`` count."""
@@ -281,7 +322,7 @@ class Zone:
         if any(map(_is_member, children)):
             if len(children) == SEARCH_MAX:
                 children = self._children(path, CHILDREN_MAX)
-            return self._shown(path, list(filter(_is_member, children)))
+            return self._shown(path, list(filter(_is_member, self._paced(children))))
         children = self._granted(path, children)
         # Recipes' names are short, and matching long ones would be slow.
         names = {at[len(path) + 1 :][-200:].decode("latin-1"): at for at in children}
@@ -296,7 +337,7 @@ class Zone:
         shown: dict[bytes, bytes] = {}
         stored, sessions = self.tree.state.znodes.get, self.tree.sessions
         public: Acl | None = None  # members mostly share one
-        for child in self._granted(path, children):
+        for child in self._paced(self._granted(path, children)):
             znode = stored(child)
             # A dead leader's delay marker has no session, so nobody leads while it is first.
             if not isinstance(znode, Znode) or znode.ephemeral_owner not in sessions:

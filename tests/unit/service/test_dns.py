@@ -6,6 +6,9 @@ import asyncio
 import socket
 import subprocess
 import sys
+from contextlib import suppress
+from ipaddress import ip_address
+from random import Random
 from types import SimpleNamespace
 
 import dns.message
@@ -16,6 +19,7 @@ from dns.rcode import Rcode
 from quorate.client.hosts import read_hosts
 from quorate.errors import SettingsError, UsageError
 from quorate.node.listeners import dns as listening
+from quorate.node.listeners import dns_messages
 from quorate.node.listeners.dns_messages import Responder
 from quorate.node.settings.sources import load_settings
 from quorate.protocol.zookeeper_client import create, delete, encode_acl, multi, set_acl, set_data
@@ -244,6 +248,47 @@ def test_large_answers_are_bounded(site, monkeypatch):
     monkeypatch.setattr("quorate.service.dns.SEARCH_MAX", 10)
     monkeypatch.setattr("quorate.service.dns.CHILDREN_MAX", 100)
     assert len(site.records(WEB, "SRV", True)) == 100
+
+
+def test_a_large_group_costs_no_leader_and_little_work(site, monkeypatch):
+    """A lookup pulses as it goes, packs only what it sends, and remembers only addresses."""
+    site.join(*(b"[::%x]:80" % n for n in range(1, 101)), *(b'{"id":%d}' % n for n in range(100)))
+    zone, pulses, packed = site.zone, [], []
+    monkeypatch.setattr("quorate.service.dns._PULSE_EVERY", 10)
+    zone.tree.state.work.on_pulse = lambda: pulses.append(len(zone._targets))
+    assert site.ask(WEB, "AAAA").flags & TC
+    assert pulses.count(0) > 20 and set(pulses) == set(range(0, 101, 10))
+    monkeypatch.setattr(dns_messages, "_strings", lambda note: packed.append(note) or b"\1x")
+    assert len(site.ask(WEB, "TXT").answer) == len(packed) - 1 < 40
+    monkeypatch.setattr("quorate.service.dns.CHILDREN_MAX", 50)
+    assert zone.targets([b"10.0.0.1"]) and 50 < len(zone._targets) < 100
+
+
+def test_addresses_are_read_as_the_standard_library_reads_them(site):
+    """Its parser is too slow for a large group."""
+    random, valid = Random(1), 0
+    for _ in range(2_000):
+        parts = [
+            "",
+            "0",
+            "1",
+            "0aB",
+            "ffff",
+            "12345",
+            "1.2.3.4",
+            "255.0.0.199",
+            "1.2.3.256",
+            "1.02.3.4",
+        ]
+        weights = [8, 9, 9, 9, 9, 1, 2, 2, 1, 1]
+        text = ":".join(random.choices(parts, weights, k=random.randint(1, 9)))
+        wanted = []
+        with suppress(ValueError):
+            wanted = [it for it in [ip_address(text).packed] if any(it)]
+        found = site.zone.targets([f"[{text}]:1".encode()])
+        assert [each.address for each in found if each.address] == wanted, text
+        valid += len(wanted)
+    assert valid > 120
 
 
 @pytest.mark.long

@@ -1,7 +1,8 @@
 """Turns a DNS query into its reply, with dnspython and without I/O.
 
 Follows RFC 1034, 1035, 2181, 2308 (negative answers), 2782 (SRV), 6891 (EDNS) and 8482 (ANY).
-Records are packed here: dnspython's objects for a thousand members would stall the node.
+Records are packed here: dnspython's objects for a thousand members would stall the node. So would
+packing all of a large group, so only those are packed that the reply has room for.
 
 Invariants:
     * a name has either a CNAME, whatever the type asked for, or other records
@@ -10,9 +11,10 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from struct import Struct
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from dns import edns, flags, message, opcode
 from dns.exception import DNSException
@@ -44,16 +46,19 @@ _GOLDEN: Final = 0x9E3779B9
 
 
 class _Records(NamedTuple):
-    """The data of the records of one type at the name asked for.
+    """The records of one type at the name asked for.
 
     Attributes:
-        glue: by the data of a record, the name that it points to, and its address.
+        items: one for each record; no two give the same data.
+        pack: makes a record's data of its item.
+        group: if the items are targets, the name below which their addresses have names.
         is_part: whether other members would have done as well.
     """
 
     kind: Type
-    data: list[bytes]
-    glue: dict[bytes, tuple[bytes, bytes]] | None = None
+    items: list[Any]
+    pack: Callable[[Any], bytes] = bytes
+    group: bytes = b""
     is_part: bool = False
 
 
@@ -123,7 +128,7 @@ class Responder:
         return Reply(wire, result, 1 + len(wire) // (2_048 if is_tcp else 256) + read // 128)
 
     def _answer(self, query: message.Message) -> tuple[Rcode, _Records | None]:
-        """Records without data stand for a negative answer, and None for no answer."""
+        """Records without items stand for a negative answer, and None for no answer."""
         name, kind = query.question[0].name, query.question[0].rdtype
         if query.edns > 0:
             return Rcode.BADVERS, None
@@ -148,7 +153,7 @@ class Responder:
             return _Records(kind, [])
         records = self._servers(kind, nodes)
         # A zone always has an NS, even if no node has a client address.
-        return records if records.data else _Records(kind, [_wire([NODES]) + _ASKED])
+        return records if records.items else _Records(kind, [_wire([NODES]) + _ASKED])
 
     def _records(self, found: Found, kind: Type, turn: int) -> _Records:
         if found.is_alias:
@@ -162,7 +167,7 @@ class Responder:
                 addresses += self._resolved(targets)
             return _Records(kind, list(dict.fromkeys(at for at in addresses if len(at) == size)))
         if kind in (Type.TXT, Type.ANY):
-            return _Records(Type.TXT, list(map(_strings, found.notes)))
+            return _Records(Type.TXT, found.notes, _strings)
         return self._servers(kind, found) if kind == Type.SRV else _Records(kind, [])
 
     def _resolved(self, nodes: list[Target]) -> list[bytes]:
@@ -175,18 +180,13 @@ class Responder:
     def _servers(self, kind: Type, found: Found) -> _Records:
         """Oldest first, so that those who use a truncated answer keep the same servers."""
         group = _wire(found.group[::-1]) + self._origin_wire
-        data: list[bytes] = []
-        glue: dict[bytes, tuple[bytes, bytes]] = {}
-        for host, port, address, label in self._zone.targets(found.notes):
-            if not port:
-                continue
-            server = b"%c%b%b" % (len(label), label, group) if address else _host_wire(host)
-            if len(server) > _NAME_BYTES_MAX:
-                raise _Unanswerable("the names of the members would be too long")
-            data.append(_SRV.pack(1, 1, port) + server if kind == Type.SRV else server)
-            if address:
-                glue[data[-1]] = server, address
-        return _Records(kind, list(dict.fromkeys(data)), glue)
+        targets = [each for each in self._zone.targets(found.notes) if each.port]
+        label_bytes = max([len(each.label) for each in targets if each.address], default=0)
+        if label_bytes and 1 + label_bytes + len(group) > _NAME_BYTES_MAX:
+            raise _Unanswerable("the names of the members would be too long")
+        distinct = {(it.address or it.host, it.port * (kind == Type.SRV)): it for it in targets}
+        pack = _service if kind == Type.SRV else _server
+        return _Records(kind, list(distinct.values()), partial(pack, group), group)
 
     def _soa(self, origin: bytes) -> bytes:
         numbers = _SOA.pack(self._zone.tree.zxid & 0xFFFFFFFF, 3600, 600, 86400, self._ttl_seconds)
@@ -196,26 +196,26 @@ class Responder:
         self, out: Renderer, name: Name, records: _Records, room: int, is_tcp: bool
     ) -> None:
         """Write what fits into ``room`` bytes."""
-        kind, data, glue, is_part = records
+        kind, items, pack, group, is_part = records
         asked, ttl = name.to_digestable(), self._ttl_seconds
-        if not data:
+        if not items:
             origin = _shortened(self._origin_wire, asked)
             _write(out, AUTHORITY, [_record(origin, Type.SOA, ttl, self._soa(origin))])
             return
-        each_bytes = len(_ASKED) + _RECORD.size
-        if is_tcp and _count_within(room, data, each_bytes) < len(data):
+        if is_tcp and len(_packed_within(room, items, pack)) < len(items):
             self._turn = self._turn + _GOLDEN & 0xFFFFFFFF
-            data, is_part = _rotated(data, self._turn * len(data) >> 32), True
-            del data[_count_within(room, data, each_bytes) :]
+            items, is_part = _rotated(items, self._turn * len(items) >> 32), True
+            del items[len(_packed_within(room, items, pack)) :]
         if kind in (Type.A, Type.AAAA):  # most programs take the first
-            data = _rotated(data, out.id)
-        if (count := _count_within(room, data, each_bytes)) < len(data):
-            out.flags |= flags.TC
+            items = _rotated(items, out.id)
+        data = _packed_within(room, items, pack)
         answer_ttl = min(ttl, PART_TTL_SECONDS_MAX) if is_part else ttl
-        room -= _write(out, ANSWER, [_record(_ASKED, kind, answer_ttl, at) for at in data[:count]])
-        if not glue or count < len(data):
+        room -= _write(out, ANSWER, [_record(_ASKED, kind, answer_ttl, at) for at in data])
+        if len(data) < len(items):
+            out.flags |= flags.TC
             return
-        for server, address in dict.fromkeys(glue[each] for each in data if each in glue):
+        glue = {it.address: _server(group, it) for it in items if it.address} if group else {}
+        for address, server in glue.items():
             family = Type.A if len(address) == 4 else Type.AAAA
             record = _record(_shortened(server, asked), family, ttl, address)
             if len(record) > room:
@@ -233,17 +233,29 @@ def _write(out: Renderer, section: int, records: list[bytes]) -> int:
     return out.output.write(b"".join(records))
 
 
-def _count_within(room: int, data: list[bytes], each_bytes: int) -> int:
-    for count, each in enumerate(data):
-        room -= each_bytes + len(each)
+def _packed_within(room: int, items: list[Any], pack: Callable[[Any], bytes]) -> list[bytes]:
+    """The data of the first records, as many as fit into ``room`` bytes."""
+    data = []
+    for each in map(pack, items):
+        room -= len(_ASKED) + _RECORD.size + len(each)
         if room < 0:
-            return count
-    return len(data)
+            break
+        data.append(each)
+    return data
 
 
-def _rotated(data: list[bytes], turn: int) -> list[bytes]:
-    turn %= len(data)
-    return data[turn:] + data[:turn]
+def _rotated(items: list[Any], turn: int) -> list[Any]:
+    turn %= len(items)
+    return items[turn:] + items[:turn]
+
+
+def _server(group: bytes, target: Target) -> bytes:
+    host, _, address, label = target
+    return b"%c%b%b" % (len(label), label, group) if address else _host_wire(host)
+
+
+def _service(group: bytes, target: Target) -> bytes:
+    return _SRV.pack(1, 1, target.port) + _server(group, target)
 
 
 def _wire(parts: Sequence[bytes]) -> bytes:
