@@ -20,6 +20,7 @@ from quorate.actors.bytecode import (
     private_names,
     suspends,
 )
+from quorate.client.core.actors.receipts import fingerprint_of
 from quorate.client.schedule import Schedule, schedule_of
 from quorate.errors import InvalidClass
 from quorate.objects.declare import PREVIOUS, version_of
@@ -106,10 +107,9 @@ class ActorClass:
         """Whether the method that the encoded call ``asked`` names can suspend."""
         return asked.startswith(self._awaiting)
 
-    def parameters(self, asked: bytes) -> list[str]:
-        """The names of the parameters of that method; none if the class lacks it."""
-        method = self.methods.get(asked[: asked.find(b" ")])
-        return [] if method is None else list(method.signature.parameters)
+    def fingerprint(self, asked: bytes) -> bytes:
+        """What the receipt of that call compares."""
+        return fingerprint_of(asked, self.method_of(asked)[0], is_message=False)
 
     def private_names(self, asked: bytes) -> frozenset[str]:
         """The ``_`` attributes that the method of the encoded call ``asked`` may use."""

@@ -31,6 +31,7 @@ from quorate.client.executor_calls import ExecutorCalls
 from quorate.errors import OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
 from quorate.objects.raising import is_refusal
+from quorate.objects.value_codec import EXACT
 from quorate.objects.values import Unfit
 from quorate.objects.values.format import SCALARS, TAGS
 from quorate.objects.values.leaves import LEAVES
@@ -277,8 +278,9 @@ class Instance:
                 done(self._outcome_of(run, method, error))
                 return
             size_max = RESULT_BYTES_MAX if job.is_query else ANSWER_BYTES_MAX
+            form = EXACT if job.receipt else body  # a repeat may come from any kind of caller
             try:
-                outcome = finish(method.answer(value, size_max, body) if job.ask else RESULT)
+                outcome = finish(method.answer(value, size_max, form) if job.ask else RESULT)
             except Exception as error:
                 outcome = failure(f"{error}; nothing changed")
             done(outcome)

@@ -28,7 +28,7 @@ from quorate.client.address import Duration, from_timedelta, milliseconds
 from quorate.client.core.actors.caller import Caller, Then
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.message import Message
-from quorate.client.core.actors.receipts import receipt_for
+from quorate.client.core.actors.receipts import fingerprint_of, receipt_for
 from quorate.client.core.actors.wire import Reply
 from quorate.client.driver import Driver
 from quorate.client.environment import Environment
@@ -372,7 +372,10 @@ def message_of(
         raise UsageError(f"{stub.method.title} is a query, and nobody would get its result")
     target, asked = stub.target, stub.encode(args, kwargs)
     trace = span.carried(with_baggage=False)  # it is stored, and only makes a link
-    return Message(stub.described, target.key, asked, target.delay_ms, target.receipt, trace)
+    fingerprint = target.receipt and fingerprint_of(asked, stub.method, is_message=True)
+    return Message(
+        stub.described, target.key, asked, target.delay_ms, target.receipt, trace, fingerprint
+    )
 
 
 def posting(

@@ -159,7 +159,6 @@ class DriverHost:
         kind, store = message.cls.name, self.caller.store
         what, name = f"send to {kind}({message.key!r})", message.receipt.hex()
         letter, has_repaired = message.letter(self), False
-        fingerprint = receipts.fingerprint_of(message.asked, (), is_message=True) if name else b""
         while True:
             partitions = await self.run(
                 store.prepare(kind, self.partitions, message.cls), due_ms, what
@@ -170,10 +169,10 @@ class DriverHost:
                 if name:
                     found = await self.run(receipts.look_up(store, actor, [name]), due_ms, what)
                     if (first := value_of(found)[name]) is not None:
-                        if first.fingerprint != fingerprint:
+                        if not receipts.is_repeat(first, message.fingerprint):
                             raise UsageError(f"{what}: {receipts.REUSED}")
                         return
-                    receipt = receipts.creation(store, actor, name, Receipt(fingerprint))
+                    receipt = receipts.creation(store, actor, name, Receipt(message.fingerprint))
                     request = Multi([receipt, request])
                 request.due_ms = due_ms
                 await self._driver.call(request)

@@ -33,6 +33,8 @@ from quorate.objects.declare import IS_QUERY, Shared, declared_name, unversioned
 from quorate.objects.raising import answer_for, error_in
 from quorate.objects.value_codec import EXACT, ValueCodec
 from quorate.objects.values import Unfit
+from quorate.objects.values.meaning import Meaning
+from quorate.objects.values.records import ABSENT
 from quorate.objects.wire import ANSWER_BYTES_MAX, FAILED, RESULT
 
 ARGUMENTS_BYTES_MAX: Final = 1 << 26
@@ -332,6 +334,21 @@ class Method:
             others = [key for key in raw if key in rest or key not in parameters]
             raw[rest[0]] = {key: raw.pop(key) for key in others}
         return {key: codec.encode(each) for key, each in raw.items()}
+
+    def meaning(self, body: bytes) -> list[tuple[str, bytes]]:
+        """The name and the ``Meaning`` of each argument that differs from its default.
+
+        It raises as ``take`` and ``Meaning`` do.
+        """
+        found = []
+        for key, value in sorted(self.take(body).items()):
+            each = self.signature.parameters[key]
+            default = ABSENT if each.default is each.empty else each.default
+            if each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) and not value:
+                continue
+            if meant := Meaning(self._codecs[key].catalog).unless_default(value, default):
+                found.append((key, meant))
+        return found
 
     def run(self, function: Callable[..., Any], it: Any, arguments: dict[str, Any]) -> Any:
         """Call ``function`` (the method or its wrapper) on ``it`` with decoded arguments."""

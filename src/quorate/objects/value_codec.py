@@ -41,7 +41,7 @@ from quorate.objects.plain_form import (
 from quorate.objects.values import EQUAL_HASHES_MAX, Packer, Unfit, check_collisions, plain_packed
 from quorate.objects.values.conversion import ClassLost
 from quorate.objects.values.format import MISFIT, renamed
-from quorate.objects.values.records import ABSENT
+from quorate.objects.values.records import ABSENT, Catalog
 from quorate.objects.wire import ANSWER_BYTES_MAX
 
 EXACT: Final = b"\xc1"
@@ -102,6 +102,14 @@ class ValueCodec:
     @cached_property
     def _packer(self) -> Packer:
         return Packer(self.hint, self._where, modules_of(self.owner), is_level_2=self.is_level_2)
+
+    @cached_property
+    def catalog(self) -> Catalog:
+        """The classes that its values may have."""
+        try:
+            return self._packer.catalog
+        except InvalidClass:  # a part of the annotation that only msgspec knows
+            return Catalog(())
 
     @cached_property
     def _can_name(self) -> bool:

@@ -8,7 +8,9 @@ import pytest
 
 import quorate
 from process.actors.stage import stage, until
+from quorate.cli.actors import changes
 from quorate.client.core.actors import receipts, wire
+from quorate.objects import codec
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import RECEIPTS
 from quorate.protocol.actor_records import Letter, Trial
@@ -16,6 +18,16 @@ from simulation.actors.stage import staged, staged_in_two_groups
 
 
 class Declined(quorate.Refused): ...
+
+
+@dataclass
+class Paid:
+    cents: int
+
+
+@dataclass
+class Queued:
+    cents: int
 
 
 @dataclass
@@ -38,6 +50,11 @@ class Card:
         await stage().gate(gate)
         self.charged += 1
         return self.charged
+
+    @quorate.command
+    async def turn(self, it: Paid | Queued, rate: float = 1) -> Paid | Queued:
+        self.charged += 1
+        return Queued(it.cents)
 
     @quorate.command
     async def close(self) -> int:
@@ -129,6 +146,26 @@ async def test_a_key_is_refused_for_another_request(on):
             card(on.client, key)
 
 
+@staged
+async def test_a_repeat_is_judged_and_answered_with_the_classes(on):
+    """So it is after a call from the command line, which has none, and for a message."""
+    await on.worker(Card)
+    asked, actor = (
+        b"turn " + codec.encode([{"__class__": "Paid", "cents": 7}]),
+        await on.place(Card, "ann"),
+    )
+    assert await changes.call(on.client, actor, asked, "call", 5_000) == {"cents": 7}
+    called, sent, send = card(on.client, "call"), card(on.client, "message"), on.client.send
+    for rate in ((), (1,), (1.0,)):
+        assert await called.turn(Paid(7), *rate) == Queued(7)
+        await send(sent.turn, Paid(7), *rate)
+    for other in (called.turn(Queued(7)), send(sent.turn, Queued(7))):
+        with pytest.raises(quorate.UsageError, match="earlier request with it was accepted"):
+            await other
+    await on.emptied(Card, "ann", "inbox")
+    assert await called.get() == 2
+
+
 @staged_in_two_groups
 async def test_a_repeated_message_is_stored_once_without_a_worker(on):
     """It has the form that workers of every release read."""
@@ -217,7 +254,7 @@ async def test_a_repeat_of_a_call_that_has_ended_workers_does_not_run(on):
     await (await on.worker(Card)).close()
     asked = card(on.client, "k").charge.encode([5], {})
     letter = Letter(receipts.receipt_for("Card", "ann", "k").hex(), asked, 1)
-    fingerprint = receipts.fingerprint_of(asked, (), is_message=False)
+    fingerprint = receipts.fingerprint_of(asked, None, is_message=False)
     mark = records.encode(Trial(letter, is_alone=True, fingerprint=fingerprint))
     await on.client.create((await on.place(Card, "ann")).path("trials"), mark)
     await on.worker(Card)

@@ -123,8 +123,7 @@ class Batch:
 
     def _read_receipt(self, job: Job, *, is_alone: bool) -> Steps[bool]:
         """Look a call's key up, with those that may share its save; fail it if none can be kept."""
-        parameters = self._code.parameters(job.asked)
-        job.fingerprint = receipts.fingerprint_of(job.asked, parameters, is_message=False)
+        job.fingerprint = self._code.fingerprint(job.asked)
         if job.receipt in self._receipts:
             return True
         jobs = [job, *islice(self._backlog.calls, 0 if is_alone else BATCH_MAX - len(self.jobs))]
@@ -204,7 +203,7 @@ class Batch:
         if job.receipt:
             if (receipt := self._receipts[job.receipt]) is None:
                 return False
-            if receipt.fingerprint == job.fingerprint:
+            if receipts.is_repeat(receipt, job.fingerprint):
                 self._repeat_answer(job, receipt.answer)
             else:
                 job.status, job.answer = Status.REUSED, b""

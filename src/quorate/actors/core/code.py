@@ -55,8 +55,8 @@ class Code(Protocol):
         """Whether the method that the encoded call ``asked`` names can suspend."""
         ...
 
-    def parameters(self, asked: bytes) -> list[str]:
-        """The names of the parameters of that method; none if the class lacks it."""
+    def fingerprint(self, asked: bytes) -> bytes:
+        """What the receipt of that call compares (``receipts.fingerprint_of``)."""
         ...
 
     def fit(self, stored: State | None) -> State | str:

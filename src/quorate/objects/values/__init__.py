@@ -12,6 +12,7 @@ specs           annotations, in the form in which they are checked
 tracker         checks a state against its annotations, then each change incrementally
 changes         what one command has changed, for nodes that do not run it
 plain_encoder   the plain msgpack that ``get`` returns; ``plain_decoder`` reads it for ``set``
+meaning         hashes arguments for idempotency keys
 defaults        completes an instance that lacks attributes
 conversion      migrates a stored state to other code; ``lineage`` decides whether ``upgrade`` runs
 unknown_fields  preserves the fields that only another version of an actor's class has

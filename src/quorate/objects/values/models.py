@@ -45,6 +45,11 @@ def is_parsed_zone(zone: Any) -> bool:
     return type(zone).__name__ == "TzInfo" and _has_base(type(zone), "TzInfo")
 
 
+def is_undefined(default: Any) -> bool:
+    """Whether the default of a field says that it has none."""
+    return type(default).__name__ == _UNDEFINED
+
+
 def hints_of(cls: Any) -> dict[str, Any]:
     """The annotation of each field of a model."""
     if not cls.__pydantic_complete__ and cls.model_fields:  # pydantic waits for the first instance

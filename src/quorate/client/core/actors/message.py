@@ -10,7 +10,10 @@ from quorate.protocol.actor_records import Letter, encode_letter
 
 
 class Message(NamedTuple):
-    """An encoded call for the actor ``key``. ``receipt`` stands for its idempotency key, if any."""
+    """An encoded call for the actor ``key``.
+
+    ``receipt`` stands for its idempotency key, if it has one, and then it has a ``fingerprint``.
+    """
 
     cls: Description
     key: str
@@ -18,6 +21,7 @@ class Message(NamedTuple):
     delay_ms: int = 0
     receipt: bytes = b""
     trace: bytes = b""
+    fingerprint: bytes = b""
 
     def letter(self, host: Host) -> bytes:
         """The data of its znode, if it is sent now."""

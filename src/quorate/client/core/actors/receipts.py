@@ -8,10 +8,9 @@ Invariants:
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Sequence
 from hashlib import blake2b
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
@@ -25,10 +24,14 @@ from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import RECEIPTS, Actor, folder_of
 from quorate.protocol.actor_records import Receipt
 
+if TYPE_CHECKING:
+    from quorate.objects.interface import Method
+
 KEEP_MS: Final = 24 * 3_600_000
 REUSED: Final = (
-    "its idempotency key was already used for another method or other arguments, or once for a "
-    "call and once for a message; nothing has run"
+    "its idempotency key was already used: an earlier request with it was accepted, and may have "
+    "taken effect. That one had another method or other arguments, or only one of the two is a "
+    "message; this request has not run"
 )
 
 
@@ -44,17 +47,23 @@ def receipt_for(kind: str, key: str, idempotency_key: object) -> bytes:
     return _digest([kind, key, idempotency_key.encode(errors="surrogatepass")])
 
 
-def fingerprint_of(asked: bytes, parameters: Sequence[str], *, is_message: bool) -> bytes:
-    """A hash of what a call asks for, whatever the order or the form of its arguments."""
-    method, _, body = asked.partition(b" ")
+def fingerprint_of(asked: bytes, method: Method | None, *, is_message: bool) -> bytes:
+    """Two hashes of a request: of its bytes, and of what they mean to this code's ``method``.
+
+    The second survives an edit of the sender's code, and the first one of the receiver's.
+    """
+    name, _, body = asked.partition(b" ")
+    exact = _digest([is_message, asked])
     try:
-        arguments = untyped_arguments(body)
-        if isinstance(arguments, list) and len(arguments) <= len(parameters):
-            arguments = dict(zip(parameters, arguments, strict=False))
-        body = _canonical(arguments)
+        return exact + (_digest([is_message, name, method.meaning(body)]) if method else exact)
     except Exception:  # garbled arguments may raise anything; their method will refuse them
-        body = _digest(body)
-    return _digest([is_message, method, body])
+        return exact + exact
+
+
+def is_repeat(first: Receipt, fingerprint: bytes) -> bool:
+    """Whether a request asks for the same as the first one with its key."""
+    old, new, half = first.fingerprint, fingerprint, RECEIPT_BYTES
+    return old[:half] == new[:half] or old[half:] == new[half:]
 
 
 def untyped_arguments(body: bytes) -> Any:
@@ -62,16 +71,6 @@ def untyped_arguments(body: bytes) -> Any:
     if body[:1] != EXACT:
         return codec.decode(body)
     return {name: untyped(part) for name, part in codec.decode(body[1:]).items()}
-
-
-def _canonical(value: Any) -> bytes:
-    if isinstance(value, dict):
-        return b"m" + _digest(sorted(map(_canonical, value.items())))
-    if isinstance(value, (set, frozenset)):
-        return b"s" + _digest(sorted(map(_canonical, value)))
-    if isinstance(value, (list, tuple, deque)):
-        return b"l" + _digest(list(map(_canonical, value)))
-    return b"v" + codec.encode(value)
 
 
 def _digest(value: object) -> bytes:
