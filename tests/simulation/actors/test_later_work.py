@@ -2,7 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import pytest
@@ -46,6 +46,10 @@ class Diary:
         quorate.remind(self.add, *line, after_ms=DAY_MS)
 
     @quorate.command
+    async def plan_past(self, line: str) -> None:
+        quorate.remind(self.add, line, name="past", at=datetime(2020, 1, 1, tzinfo=UTC))
+
+    @quorate.command
     async def cancel(self, name: str) -> None:
         quorate.forget(name or self.add)
 
@@ -78,6 +82,19 @@ async def test_a_delayed_message_runs_at_its_date_and_holds_up_no_other(on):
         on.client.actor("a", Diary, delay_ms=1).add("call")
     with pytest.raises(quorate.UsageError, match="delay_ms is"):
         on.client.actor("a", Diary, delay_ms=-1)
+
+
+@staged
+async def test_delayed_messages_keep_their_order_without_a_worker(on):
+    """Each runs after those that were stored before its date, and before the later ones."""
+    for line, delay_ms in (("4", 2_500), ("2", 1_500), ("1", 0), ("never", DAY_MS)):
+        await on.client.send(on.client.actor("a", Diary, delay_ms=delay_ms).add, line)
+    for line, seconds in (("3", 2), ("5", 1)):
+        await asyncio.sleep(seconds)
+        await on.client.send(on.client.actor("a", Diary).add, line)
+    await on.worker(Diary)
+    await asyncio.sleep(1)
+    assert await on.client.actor("a", Diary).read() == list("12345")
 
 
 @staged_in_two_groups
@@ -130,6 +147,16 @@ async def test_reminders_of_one_command_are_told_apart_by_their_names(on):
     (one, price), (other, _) = on.notes["repeating"]
     assert (one != other, one.isprintable(), price) == (True, True, Decimal("1.5"))
     assert list((await on.record(Diary, "a")).reminders) == ["x/\n"]
+
+
+@staged
+async def test_reminders_with_other_arguments_have_other_ids(on):
+    """Their name and date may be the same; a provider would take the second for a repeat."""
+    await on.worker(Diary)
+    for line in ("one", "other"):
+        await on.client.actor("a", Diary).plan_past(line)
+        await on.noted(line)
+    assert on.notes["one"] != on.notes["other"]
 
 
 @staged

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from hashlib import blake2b
 from itertools import islice
 from typing import Final
 from urllib.parse import quote
@@ -140,8 +141,9 @@ class Backlog:
             return None
         due_ms, name = min(due)
         job, reminder = self._reminder, record.reminders[name]
-        # With a slash in a name, the reminders of two actors could have one id.
-        label = quote(name, safe="") if reminder.asked else name
+        label = name
+        if reminder.asked:  # with a slash in a name, the reminders of two actors could have one id
+            label = f"{quote(name, safe='')}.{blake2b(reminder.asked, digest_size=8).hexdigest()}"
         job_id, asked = f"{actor.kind}/{actor.key}/{label}/{due_ms}", reminder.call(name)
         if job is None or (job.id, job.asked) != (job_id, asked):
             job = self._reminder = Job(job_id, due_ms, asked)

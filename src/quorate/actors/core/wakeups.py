@@ -5,7 +5,8 @@ an actor that is stuck delays no other.
 
 Invariant: an actor's messages are listed in the order of their sequence numbers, without a gap. A
 watch event is used only if it has the next number; after any other, the inbox is listed again. A
-delayed message enters that list when it is due, so it holds up no other before.
+delayed message enters that list when it is due, so it holds up no other before. One that a listing
+finds overdue goes before the messages that were stored after its date.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ class WakeupSchedule:
             hold.forgot_ms = int(state.data[:20])
         folders = map(hold.folder, ("inbox", "alarms", "trials"))
         letters, alarms, trials = yield from store.read(requests.children, *folders)
-        self._merge_listing(letters or [])
+        yield from self._merge_listing(letters or [])
         self._last_inherited, self.began_ms = self._last, self._host.date_ms()
         self._deliver_delayed(self.began_ms)
         found = filter(None, map(layout.parse_alarm, alarms or ()))
@@ -112,7 +113,7 @@ class WakeupSchedule:
                 (names,) = yield from self._store.read(requests.children, self._inbox)
                 if names is None:
                     raise NoNode(f"{self._inbox} was deleted")
-                self._merge_listing(names)
+                yield from self._merge_listing(names)
 
     def close(self) -> None:
         """Remove the watch on the partition's inbox."""
@@ -143,14 +144,32 @@ class WakeupSchedule:
                 self._wake(found[1])
         return True
 
-    def _merge_listing(self, names: list[str]) -> None:
+    def _merge_listing(self, names: list[str]) -> Steps[None]:
+        found = sorted((*parsed, name) for name in names if (parsed := layout.parse_letter(name)))
+        stored_ms = yield from self._dates_behind_overdue(found)
         known = {name for each in self.mail.values() for name in each}
         self._listed = dict.fromkeys(names)
-        found = sorted((*parsed, name) for name in names if (parsed := layout.parse_letter(name)))
         for number, key, name in found:
             if name not in known and name not in self._delayed:
+                if name in stored_ms:
+                    self._deliver_delayed(stored_ms[name])
                 self._add_message(number, key, name)
             self._last = number
+
+    def _dates_behind_overdue(self, found: list[tuple[int, str, str]]) -> Steps[dict[str, int]]:
+        """When each message was stored that follows an overdue one to the same actor."""
+        date_ms, overdue, names = self._host.date_ms(), set(), []
+        for _, key, name in found:
+            if 0 < (due_ms := layout.delayed_until(name)) <= date_ms:
+                overdue.add(key)
+            elif key in overdue and not due_ms:
+                names.append(name)
+        if not names:
+            return {}
+        stats = yield from self._store.read(
+            requests.exists, *(f"{self._inbox}/{it}" for it in names)
+        )
+        return {name: min(it.ctime, date_ms) for name, it in zip(names, stats, strict=True) if it}
 
     def _add_message(self, number: int, key: str, name: str) -> None:
         self._last = number
