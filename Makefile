@@ -123,8 +123,13 @@ lint: $(VENV)/.test
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports
 
+# mypy skips a source that has a stub beside it, so it gets copies of those under another name.
+STUBBED := $(patsubst %.pyi,%.py,$(wildcard src/quorate/objects/shipped/*.pyi))
+
 types: $(VENV)/.test
-	$(BIN)/mypy
+	@rm -rf build/types && mkdir -p build/types/stubbed
+	@touch build/types/stubbed/__init__.py && cp $(STUBBED) build/types/stubbed
+	$(BIN)/mypy src build/types/stubbed
 
 unit: $(VENV)/.test
 	$(BIN)/pytest -q -n logical -m "$(PURE)" $(TESTS)

@@ -196,8 +196,7 @@ def test_a_ttl_counts_from_the_last_change_and_spares_parents(client):
 def test_many_long_ttls_delay_no_short_one(client):
     """The leader checks a part of them at a time, and gets through all."""
     tree, tracker = client.tree, SessionTracker(ServiceSettings())
-    for number in range(2_500):
-        client.write(wire.create(b"/k%d" % number, flags=5, ttl_ms=3_600_000))
+    client.send(*(wire.create(b"/k%d" % it, flags=5, ttl_ms=3_600_000) for it in range(2_500)))
     client.write(wire.create(b"/t", flags=5, ttl_ms=500))
     tracker.lead(tree, 0, 1)
     found = []
