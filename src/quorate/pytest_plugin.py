@@ -19,6 +19,7 @@ import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -39,6 +40,8 @@ SHRINK_TIME = "30s"
 DIRECTORY = "quorate-failures"
 _NOTE = "quorate_cluster"
 _SERVER: pytest.StashKey[QuorateServer] = pytest.StashKey()
+_GUARD: pytest.StashKey[ExitStack] = pytest.StashKey()
+"""Holds ``following.expected``, from a test with ``quorate_server`` to the next one without it."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -84,21 +87,70 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     """Start a test's node before its other fixtures, which may open the application's client."""
     names: list[str] = getattr(item, "fixturenames", [])
-    if "quorate_server" not in names:
+    if not _has_server(item):
+        _end_guard(item.config)
         yield
         return
     from quorate.testing.following import expected  # noqa: PLC0415 - lazy, see the module head
 
     if item.get_closest_marker("quorate_server") is None:  # settings may name what fixtures make
         names.sort(key=lambda name: name != "quorate_server")
+    if _GUARD not in item.config.stash:
+        item.config.stash[_GUARD] = ExitStack()
+        item.config.stash[_GUARD].enter_context(expected())
     with expected():
         yield
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """If some tests may use the real cluster, so may the hooks that clean up after them."""
+    if not all(map(_has_server, session.items)):
+        _end_guard(session.config)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_unconfigure(config: pytest.Config) -> None:
+    """Guard threads and ``atexit`` handlers to the end, unless a program goes on after pytest."""
+    program = Path(sys.argv[0])
+    is_pytest = program.stem in ("pytest", "py") or program.match("pytest/__main__.py")
+    is_outermost = list(config.invocation_params.args) == sys.argv[1:]
+    if _GUARD in config.stash and ((is_pytest and is_outermost) or hasattr(config, "workerinput")):
+        from quorate.testing.following import expect  # noqa: PLC0415 - lazy, see the module head
+
+        expect(1)
+    _end_guard(config)
+
+
+def _has_server(item: pytest.Item) -> bool:
+    return "quorate_server" in getattr(item, "fixturenames", [])
+
+
+def _end_guard(config: pytest.Config) -> None:
+    if _GUARD in config.stash:
+        config.stash[_GUARD].close()
+        del config.stash[_GUARD]
+
+
+def _suspend_guard(config: pytest.Config, stack: ExitStack) -> None:
+    if _GUARD in config.stash:
+        from quorate.testing.following import unexpected  # noqa: PLC0415 - see the module head
+
+        stack.enter_context(unexpected())
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any, None]:
-    """Let clients follow ``quorate_server``, also if the user defines it with a wider scope."""
+    """Let clients follow ``quorate_server``, also if the user defines it with a wider scope.
+
+    A fixture that could reach the real cluster can clean up there, whichever test is its last.
+    """
+    is_outside = request.scope != "function" and _GUARD not in request.config.stash
+    if is_outside:
+        request.addfinalizer((teardown := ExitStack()).close)
     outcome = yield
+    if is_outside:  # finalizers run in reverse order, so these two enclose the fixture's own
+        request.addfinalizer(partial(_suspend_guard, request.config, teardown))
     if request.fixturename == "quorate_server" and outcome.excinfo is None:
         from quorate.testing import QuorateServer, following  # noqa: PLC0415 - see the module head
 

@@ -205,6 +205,7 @@ class Client:
             AuthFailed: the service does not accept it.
         """
         await self._call(requests.authenticate(scheme, secret.encode()), timeout_ms)
+        self._engine.keep_identity(scheme, secret.encode())
 
     async def whoami(self, *, timeout_ms: Duration | None = None) -> list[tuple[str, str]]:
         """The identities, as (scheme, id), that the service knows this client by."""

@@ -914,11 +914,6 @@ def abandoning(participant: Participant) -> Callable[[Driver], object]:
 _DRIVERS: Final[weakref.WeakSet[Driver]] = weakref.WeakSet()
 
 
-def open_drivers() -> list[Driver]:
-    """The drivers of this process's open clients, asyncio and blocking."""
-    return [driver for driver in list(_DRIVERS) if driver.is_open]
-
-
 def _after_fork() -> None:
     for driver in _DRIVERS:
         if not driver.survives_fork:

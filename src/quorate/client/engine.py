@@ -83,7 +83,7 @@ class Engine(Driver):
         return super().is_open and not self.loop.is_closed()
 
     def _begin_here(self) -> None:
-        if (target := self.target(*self._own)) != self._own:
+        if (target := self.next_opening(*self._own)) != self._own:
             self._configure(*target)
         self._resumes_on = None
         self.begin(asyncio.get_running_loop())
@@ -104,10 +104,11 @@ class Engine(Driver):
 
     def start_over(self) -> None:
         """Close an open client; its next call on the same loop opens it again."""
-        loop = cast("asyncio.AbstractEventLoop", self._loop)
-        if not self.is_open or self.front.is_closing:
-            return
+        if self.is_open and not self.front.is_closing:
+            self._suspend(cast("asyncio.AbstractEventLoop", self._loop))
+        self._end_epoch()
 
+    def _suspend(self, loop: asyncio.AbstractEventLoop) -> None:
         async def close() -> None:
             if await self.stop():
                 self._renew()

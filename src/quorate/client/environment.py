@@ -25,9 +25,12 @@ class Environment:
 
     Attributes:
         generation: rises when the client is opened again, perhaps on another cluster.
+        epoch: rises when a test gives the client another cluster.
+        identities: those that ``Client.authenticate`` has added in this epoch.
     """
 
-    generation = 0
+    generation = epoch = 0
+    identities: tuple[tuple[str, bytes], ...] = ()
     random: Random = SystemRandom()  # leaves the program's own sequence alone, and survives a fork
     now_ms = staticmethod(clock.now_ms)
     own_note = staticmethod(naming.own_note)
@@ -36,6 +39,22 @@ class Environment:
     def target(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
         """What a client with these settings opens with now. ``stand_ins.py`` replaces it."""
         return settings, tls
+
+    def next_opening(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
+        """The ``target``, with the identities of earlier openings."""
+        settings, tls = self.target(settings, tls)
+        credentials = tuple(dict.fromkeys((*settings.credentials, *self.identities)))
+        return settings._replace(credentials=credentials), tls
+
+    def keep_identity(self, scheme: str, secret: bytes) -> None:
+        """Note an identity that the cluster has accepted."""
+        if (scheme, secret) not in self.identities:
+            self.identities += ((scheme, secret),)
+
+    def _end_epoch(self) -> None:
+        """Let nothing of one test pass to the next: neither identities nor unsaved updates."""
+        self.epoch += 1
+        self.identities = ()
 
     def noted(self, make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
         """Wrap the factory ``make`` so that it gets ``note=``, the data of a participant's znode.

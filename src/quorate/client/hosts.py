@@ -17,6 +17,7 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.login import Login
 from quorate.client.dialling import SrvName, literal_address
 from quorate.client.password_file import PasswordFile
+from quorate.client.stand_ins import MASK, NO_NODE
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
@@ -101,6 +102,8 @@ def _read_list(text: str) -> Hosts:
 
 
 def _read_url(text: str) -> Hosts:
+    if text.startswith(MASK):
+        raise UsageError(NO_NODE)
     scheme, _, rest = text.partition("://")
     scheme = scheme.lower()
     if scheme.removesuffix("+tls").removesuffix("+srv") not in _SCHEMES:

@@ -38,6 +38,7 @@ def new_replica(
     state.store.guard = partial(_require_process, os.getpid())
     IN_PROCESS.add(state)
     replica = ReplicaCore(state, every_ms, root=root, note=engine.own_note(), acl=acl)
+    replica.epoch, replica.generation = engine.epoch, engine.generation
     replica.observers.append(partial(_log, replica))
     return replica
 

@@ -16,7 +16,7 @@ from quorate.client.address import Duration, encode_user, milliseconds
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.login import Login
 from quorate.client.hosts import read_hosts
-from quorate.client.stand_ins import Following, follow
+from quorate.client.stand_ins import Follower, Following, unmasked
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
@@ -40,11 +40,15 @@ def new_engine(
     **arguments: Any,
 ) -> tuple[E, str]:
     """An engine for the arguments of ``connect``, and the chroot. Raises as ``read_settings``."""
+    follower = Follower(
+        lambda other: read_settings(other, **arguments)[0],
+        has_variable=unmasked(os.environ.get(SERVERS_VARIABLE)) is not None,
+    )
     settings, context, root = read_settings(hosts, **arguments)
     engine = make(settings, context)
     if hosts is None:
         arguments["tls"] = False
-        follow(engine, root, lambda other: read_settings(other, **arguments)[0])
+        follower.attach(engine, root)
     return engine, root
 
 
@@ -66,7 +70,8 @@ def read_settings(
     if hosts is not None:
         given = read_hosts(hosts)
     else:
-        given = read_hosts(_variable(SERVERS_VARIABLE) or DEFAULT_SERVERS, SERVERS_VARIABLE)
+        servers = unmasked(_variable(SERVERS_VARIABLE))
+        given = read_hosts(servers or DEFAULT_SERVERS, SERVERS_VARIABLE)
         if auth is None and (user := _variable(AUTH_VARIABLE)):
             auth = given.login(split_user(user, AUTH_VARIABLE))
         if tls is None:

@@ -5,21 +5,33 @@ stand-in comes or goes. Only the pytest plugin installs stand-ins (``testing/fol
 
 Invariant: a client that has connected to a stand-in never returns to its own cluster. What a test
 has left behind, such as a thread or the teardown of a wider fixture, would reach production.
+
+While a stand-in is expected, ``QUORATE_SERVERS`` is *masked*: it has a value that other processes
+refuse. This process reads the real value out of it, for the clients that are made meanwhile.
 """
 
 from __future__ import annotations
 
+import os
 import ssl
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final, Protocol
+from urllib.parse import quote, unquote
 
 from quorate.client.address import encode_user, parse_hosts
 from quorate.client.core.effects import SessionSettings
 from quorate.client.environment import Target
 from quorate.errors import UsageError
+
+MASK: Final = "quorate-test-node-is-down://"
+_OWN_MASK: Final = f"{MASK}{os.getpid()}/"
+NO_NODE: Final = (
+    "this client follows the fixture quorate_server, whose node does not run now; "
+    "let the test or fixture that uses the client request quorate_server"
+)
 
 
 class Following(Protocol):
@@ -43,16 +55,22 @@ class StandIn:
 
 
 _STAND_INS: Final[list[StandIn]] = []
-_EXPECTED: Final[list[None]] = []
-"""Has an item while a test runs that has a stand-in, also before that starts and after it ends."""
+EXPECTED: Final[list[None]] = []
+"""While it has an item, followers open only on a stand-in."""
 _FOLLOWERS: Final[weakref.WeakKeyDictionary[Following, str]] = weakref.WeakKeyDictionary()
 """The engines that follow, with their chroots."""
 
 
-def follow(engine: Following, root: str, read: Callable[[str], SessionSettings]) -> None:
-    """Make an engine follow. ``read`` gives its settings for other hosts, without any variable."""
-    vars(engine)["target"] = _Follower(read).target
-    _FOLLOWERS[engine] = root
+def masked(servers: str | None) -> str:
+    """Mask a value of the variable. It is quoted, since other libraries split it at commas."""
+    return _OWN_MASK + quote(servers or "", safe="", errors="surrogateescape")
+
+
+def unmasked(text: str | None) -> str | None:
+    """The real value of the variable, if this process has masked it."""
+    if text is None or not text.startswith(_OWN_MASK):
+        return text
+    return unquote(text.removeprefix(_OWN_MASK), errors="surrogateescape") or None
 
 
 def chroots() -> set[str]:
@@ -75,34 +93,33 @@ def standing_in(stand_in: StandIn) -> Iterator[None]:
         _start_over()  # another thread may have begun again meanwhile
 
 
-@contextmanager
-def expecting() -> Iterator[None]:
-    """Let followers open only on a stand-in."""
-    _EXPECTED.append(None)
-    try:
-        yield
-    finally:
-        _EXPECTED.pop()
-
-
 def _start_over() -> None:
     for engine in list(_FOLLOWERS):
         engine.start_over()
 
 
-class _Follower:
-    def __init__(self, read: Callable[[str], SessionSettings]) -> None:
+class Follower:
+    """Decides where one client opens. Make it before its settings are read from the variables.
+
+    Args:
+        read: gives the client's settings for other hosts, without any variable.
+        has_variable: ``QUORATE_SERVERS`` is set.
+    """
+
+    def __init__(self, read: Callable[[str], SessionSettings], *, has_variable: bool) -> None:
         self._read = read
-        self._made_under = _STAND_INS[-1:]
+        self._made_under = _STAND_INS[-1:] if has_variable else []
         self._has_followed = False
 
-    def target(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
+    def attach(self, engine: Following, root: str) -> None:
+        """Make the client's engine follow."""
+        vars(engine)["target"] = self._target
+        _FOLLOWERS[engine] = root
+
+    def _target(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
         if not (present := _STAND_INS[-1:]):
-            if self._has_followed or _EXPECTED:
-                raise UsageError(
-                    "this client follows the fixture quorate_server, whose node does not run now; "
-                    "let the test or fixture that uses the client request quorate_server"
-                )
+            if self._has_followed or EXPECTED:
+                raise UsageError(NO_NODE)
             return settings, tls
         stand_in = present[0]
         if present != self._made_under:

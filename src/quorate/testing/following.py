@@ -8,27 +8,19 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from quorate.client import stand_ins, sync
-from quorate.client.address import parse_hosts
-from quorate.client.driver import Driver, open_drivers
 from quorate.client.errors import AuthFailed
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import AUTH_VARIABLE, SERVERS_VARIABLE, TLS_VARIABLES
 from quorate.errors import UsageError
 from quorate.testing.server import QuorateServer
 
-_ADDRESSES: Final[dict[QuorateServer, str]] = {}
+_ADDRESSES: Final[dict[int, str]] = {}  # by ``id``: a user's own fixture may be unhashable
 _RESTORED: Final[list[Callable[[], None]]] = []
 
 
 def address_of(server: QuorateServer) -> str:
     """Where clients without ``hosts`` find a server: with the chroot of ``QUORATE_SERVERS``."""
-    return _ADDRESSES.get(server, server.hosts)
-
-
-def drivers_on(hosts: str) -> list[Driver]:
-    """The drivers of this process's open clients that were sent to a server, by whatever means."""
-    endpoints = set(parse_hosts(hosts)[0])
-    return [each for each in open_drivers() if endpoints & set(each.settings.endpoints)]
+    return _ADDRESSES.get(id(server), server.hosts)
 
 
 @contextmanager
@@ -36,16 +28,16 @@ def followed(server: QuorateServer) -> Iterator[None]:
     """Send the clients without ``hosts`` to a server, also those of processes that start now."""
     root = ""
     with suppress(UsageError):  # it is not used
-        root = read_hosts(os.environ.get(SERVERS_VARIABLE, "")).root
+        root = read_hosts(stand_ins.unmasked(os.environ.get(SERVERS_VARIABLE)) or "").root
     _create(server, (stand_ins.chroots() | {root}) - {""})
-    address = _ADDRESSES[server] = server.hosts + root
-    names = (SERVERS_VARIABLE, AUTH_VARIABLE, *TLS_VARIABLES)
+    address = _ADDRESSES[id(server)] = server.hosts + root
+    servers, os.environ[SERVERS_VARIABLE] = os.environ.get(SERVERS_VARIABLE), address
+    names = (AUTH_VARIABLE, *TLS_VARIABLES)
     saved = {name: os.environ.pop(name) for name in names if name in os.environ}
-    os.environ[SERVERS_VARIABLE] = address
 
     def restore() -> None:
-        if os.environ.get(SERVERS_VARIABLE) == address:  # else a fixture has set it for good
-            del os.environ[SERVERS_VARIABLE]
+        now = os.environ.get(SERVERS_VARIABLE, address)
+        _set_servers(servers if now == address else now)  # a fixture may have set it for good
         for name, text in saved.items():
             os.environ.setdefault(name, text)
 
@@ -54,21 +46,50 @@ def followed(server: QuorateServer) -> Iterator[None]:
         with stand_ins.standing_in(stand_ins.StandIn(server.hosts, has_users)):
             yield
     finally:
-        _ADDRESSES.pop(server, None)
+        _ADDRESSES.pop(id(server), None)
         restore()
         _RESTORED[:] = [restore]
 
 
 @contextmanager
 def expected() -> Iterator[None]:
-    """Keep clients without ``hosts`` from their own cluster during a whole test."""
+    """Keep clients without ``hosts`` from their own cluster, also those of new processes."""
     _RESTORED.clear()
+    expect(1)
     try:
-        with stand_ins.expecting():
-            yield
+        yield
     finally:
         while _RESTORED:  # an earlier ``monkeypatch`` is undone later, to the server's values
             _RESTORED.pop()()
+        expect(-1)
+
+
+@contextmanager
+def unexpected() -> Iterator[None]:
+    """Suspend ``expected``."""
+    count = len(stand_ins.EXPECTED)
+    expect(-count)
+    try:
+        yield
+    finally:
+        expect(count)
+
+
+def expect(change: int) -> None:
+    """Change the number of reasons to expect a server."""
+    stand_ins.EXPECTED[:] = [None] * (len(stand_ins.EXPECTED) + change)
+    _set_servers(os.environ.get(SERVERS_VARIABLE))
+
+
+def _set_servers(text: str | None) -> None:
+    """Set the variable in one step; it is masked if a server is expected and none runs."""
+    text = stand_ins.unmasked(text)
+    if stand_ins.EXPECTED and not _ADDRESSES and text != "":
+        text = stand_ins.masked(text)
+    if text is None:
+        os.environ.pop(SERVERS_VARIABLE, None)
+    else:
+        os.environ[SERVERS_VARIABLE] = text
 
 
 def _create(server: QuorateServer, chroots: set[str]) -> None:

@@ -1,12 +1,15 @@
 """An application with clients at module level, and its tests; ``test_reopening.py`` runs them."""
 
 import asyncio
+import atexit
 import os
 import subprocess
 import sys
 import threading
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 from fastapi import FastAPI
@@ -131,12 +134,42 @@ def test_a_node_with_settings_waits_for_other_fixtures(monkeypatch, too_early, q
         quorate.connect_sync()
 
 
-def test_without_the_fixture_the_variables_are_back_but_the_client_is_not():
+def test_a_cleared_environment_is_no_choice_of_the_default_cluster(quorate_server):
+    """The client is only asked where it would connect."""
+    with mock.patch.dict(os.environ, clear=True):
+        engine = quorate.connect_sync()._engine
+    assert [it.port for it in engine.target(engine._settings, None)[0].endpoints] == [
+        quorate_server.port
+    ]
+
+
+def has_real_variable():
+    return os.environ["QUORATE_SERVERS"] == PRODUCTION["QUORATE_SERVERS"]
+
+
+@pytest.fixture(scope="module")
+def on_the_real_cluster():
+    yield
+    assert has_real_variable(), "it must clean up there, although the last test has a node"
+    atexit.register(lambda: has_real_variable() or os._exit(1))
+
+
+def test_without_the_fixture_the_variables_are_back_but_the_client_is_not(on_the_real_cluster):
     """A client that has followed never returns to production."""
     for name in ("QUORATE_SERVERS", "QUORATE_AUTH"):
         assert os.environ[name] == PRODUCTION[name]
     with pytest.raises(quorate.UsageError, match="request quorate_server"):
         blocking.get("/")
+
+
+class TestAnotherKindOfFixture:
+    @pytest.fixture
+    def quorate_server(self):
+        return SimpleNamespace(hosts="unused")
+
+    def test_it_need_not_be_hashable(self, quorate_actors):
+        """The workers only need its address."""
+        assert quorate_actors is not None
 
 
 class TestOneNodeForMany:

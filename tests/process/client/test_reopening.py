@@ -13,10 +13,8 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.client.driver import open_drivers
 from quorate.objects import shipped
 from quorate.testing import QuorateServer
-from quorate.testing.following import drivers_on
 from support.harness import environment
 
 pytestmark = pytest.mark.process
@@ -29,6 +27,7 @@ def test_a_blocking_client_opens_again_and_its_holds_stay_lost(server):
     with client:
         first, old, events = client.session.id, lock.acquire(), client.watch("/unchanged").open()
         job.open()
+        client.authenticate("digest", "ann:secret")
         with pytest.raises(quorate.UsageError, match="open already"):
             client.open()
     with pytest.raises(quorate.ClientClosed):
@@ -40,8 +39,7 @@ def test_a_blocking_client_opens_again_and_its_holds_stay_lost(server):
         with pytest.raises(quorate.DidNotHappen), client.transaction(under=old) as change:
             change.create("/under-old")
         assert client.exists("/under-old") is None
-        assert client._engine._opening.driver in drivers_on(server.hosts)
-    assert client._engine._opening.driver not in open_drivers()
+        assert ("digest", "ann") in client.whoami()
 
 
 def test_open_may_be_tried_again(server):
@@ -130,27 +128,18 @@ def test_a_client_whose_loop_has_ended_opens_again(server):
     gc.collect()
 
 
-def test_an_applications_tests_never_reach_production(tmp_path):
-    """``shop_suite`` is such an application with its tests; a silent port stands for production."""
+def run_suite(tmp_path, name, *options):
+    """Run a suite from this folder; a silent port stands for production, and nobody may dial it."""
     with closing(socket.create_server(("127.0.0.1", 0))) as production:
         variables = {
             "QUORATE_SERVERS": f"quorate+tls://127.0.0.1:{production.getsockname()[1]}/shop",
             "QUORATE_AUTH": "shop:secret",
         }
         suite = tmp_path / "test_shop.py"
-        suite.write_text(Path(__file__).with_name("shop_suite.py").read_text())
+        suite.write_text(Path(__file__).with_name(name).read_text())
+        command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "--show-capture=no"]
         done = subprocess.run(
-            [
-                sys.executable,
-                "-m",
-                "pytest",
-                "-q",
-                "--tb=short",
-                "--show-capture=no",
-                "-W",
-                "error::ResourceWarning",
-                suite.name,
-            ],
+            [*command, *options, suite.name],
             cwd=tmp_path,
             env=environment() | variables,
             capture_output=True,
@@ -158,7 +147,19 @@ def test_an_applications_tests_never_reach_production(tmp_path):
             timeout=120,
             check=False,
         )
-        assert done.returncode == 0 and "8 passed" in done.stdout, done.stdout + done.stderr
+        assert done.returncode == 0, done.stdout + done.stderr
         production.setblocking(False)
         with pytest.raises(BlockingIOError):
             production.accept()
+        return done.stdout
+
+
+def test_an_applications_tests_never_reach_production(tmp_path):
+    """``shop_suite`` is such an application with its tests."""
+    assert "10 passed" in run_suite(tmp_path, "shop_suite.py", "-W", "error::ResourceWarning")
+
+
+def test_nor_does_what_they_leave_behind(tmp_path):
+    """If all tests have the fixture, that holds until the process ends."""
+    output = run_suite(tmp_path, "leaky_suite.py")
+    assert "1 passed" in output and "at exit: refused, refused" in output

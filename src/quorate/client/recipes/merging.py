@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Name: TypeAlias = tuple[int, int, str, type]
-"""The key of a replica that unopened handles share: pid, engine generation, path and class."""
+"""The key of a replica that unopened handles share: pid, engine epoch, path and class."""
 
 ANSWER_MS: Final = 2_000
 """How long opening a replica waits for the stored state before it returns without that state."""
@@ -88,7 +88,8 @@ class Replica(Generic[T]):
         """The local copy of the value. Any thread may read and update it, without I/O."""
         if self._state is not None:
             return self._state
-        if (core := self._existing_core()) is not None and core.has_waited and not core.wants_out:
+        core = self._existing_core()
+        if core and core.has_waited and not (core.wants_out or self._is_of_earlier_opening(core)):
             return cast("T", core.data.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
         return self._engine.if_blocking(self.ready, advice)
@@ -99,23 +100,39 @@ class Replica(Generic[T]):
 
     @property
     def _name(self) -> Name:
-        return os.getpid(), self._engine.generation, self.path, self._cls
+        return os.getpid(), self._engine.epoch, self.path, self._cls
 
     def _existing_core(self) -> ReplicaCore | None:
         return self._opened or self._shared.get(self._name)
 
+    def _is_of_earlier_opening(self, core: ReplicaCore) -> bool:
+        """If so, the replica that follows it must report what it has lost."""
+        engine = self._engine
+        return core.generation != engine.generation and core.epoch == engine.epoch and core.is_over
+
     async def _core(self, due_ms: int | None = None) -> ReplicaCore:
         if (core := self._existing_core()) is not None and (core.wants_out or not core.was_granted):
             self._forget_if_ended(self._name, core)
-        if (core := self._existing_core()) is None:
+        core = self._existing_core()
+        if core is None or (core is not self._opened and self._is_of_earlier_opening(core)):
             for name, each in list(self._ended.copy().items())[:-ENDED_MAX]:
                 self._forget_if_ended(name, each)
-            core = self._new_core()
-            core.observers.append(partial(_note_end, self._shared, self._ended, self._name, core))
-            core = self._shared.setdefault(self._name, core)
+            core = self._share_new(core)
         if not core.has_waited:
             await self._begin(core, due_ms)
         return core
+
+    def _share_new(self, earlier: ReplicaCore | None) -> ReplicaCore:
+        """Make the shared replica, unless another thread is faster."""
+        name, core = self._name, self._new_core()
+        core.observers.append(partial(_note_end, self._shared, self._ended, name, core))
+        if earlier is not None:
+            with THREAD.flag, earlier.data.state.store.lock:
+                if self._shared.get(name) is earlier:
+                    self._ended.pop(name, None)
+                    core.take_over_loss(earlier)
+                    self._shared[name] = core
+        return self._shared.setdefault(name, core)
 
     def _forget_if_ended(self, name: Name, core: ReplicaCore) -> None:
         """Drop a shared replica that has ended, unless ``flush`` must still report lost updates."""
@@ -167,6 +184,10 @@ class Replica(Generic[T]):
                 self._engine.abandon(core)
             raise
         replica_host.IN_PROCESS.add(self)
+        if (earlier := self._existing_core()) is not None and self._is_of_earlier_opening(earlier):
+            with THREAD.flag, earlier.data.state.store.lock:
+                core.take_over_loss(earlier)
+                self._opened = core
         self._opened, self._state = core, core.data.state.value
         return self
 
@@ -221,7 +242,11 @@ class Replica(Generic[T]):
 
     async def _flush(self, core: ReplicaCore, timeout_ms: Duration | None) -> None:
         await self._send(core, timeout_ms)
-        if (loss := core.loss()) is not None:
+        with THREAD.flag, core.data.state.store.lock:  # another thread may hand the loss on
+            loss, latest = core.loss(), self._existing_core()
+        if loss is None and latest is not None and self._is_of_earlier_opening(core):
+            loss = latest.loss()
+        if loss is not None:
             raise loss
 
     async def _send(self, core: ReplicaCore, timeout_ms: Duration | None) -> None:

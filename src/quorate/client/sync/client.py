@@ -201,6 +201,7 @@ class Client:
             AuthFailed: the service does not accept it.
         """
         self._call(requests.authenticate(scheme, secret.encode()), timeout_ms)
+        self._engine.keep_identity(scheme, secret.encode())
 
     def whoami(self, *, timeout_ms: Duration | None = None) -> list[tuple[str, str]]:
         """The identities, as (scheme, id), that the service knows this client by."""

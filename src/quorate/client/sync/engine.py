@@ -129,7 +129,7 @@ class Engine(Environment):
         if self._is_lazy or opening.thread is not None:  # after an error it goes on trying
             self._begun().run(opening.driver.connected)
             return
-        target = self.target(self._settings, self._tls)
+        target = self.next_opening(self._settings, self._tls)
         try:
             self._pid, self._is_bound = os.getpid(), True
             opening.begin(*target)
@@ -145,6 +145,7 @@ class Engine(Environment):
 
     def start_over(self) -> None:
         self._renew(self._current())
+        self._end_epoch()
 
     def _renew(self, opening: Opening) -> None:
         """Close an opening, and make the client as it was before its first use."""
@@ -173,7 +174,7 @@ class Engine(Environment):
         opening = self._opening if self._is_bound else self._current()
         if opening.thread is None and not opening.is_over:
             _refuse_gevents_pool()
-            target = self.target(self._settings, self._tls)
+            target = self.next_opening(self._settings, self._tls)
             opening.close_at_exit()
             opening.begin(*target)
         return opening

@@ -51,10 +51,12 @@ class ReplicaCore(Participant):
         refusal: why its latest request was refused; it tries again.
         remarks: warnings that the client has yet to log.
         has_waited: a caller has already waited for the replica to join, so later ones do not.
+        epoch, generation: those of the client's engine when it made the replica.
     """
 
     outlives_sessions = True
     has_waited = False
+    epoch = generation = 0
 
     def __init__(
         self,
@@ -114,6 +116,18 @@ class ReplicaCore(Participant):
                 f"{path} may lack some updates: {why}; take_unsaved() clears this"
             )
         return kind(f"{path} lacks some updates: {why}; take_unsaved() returns them", path)
+
+    def take_over_loss(self, earlier: ReplicaCore) -> None:
+        """Report what an ended replica has lost, as if this one had. The caller has its lock."""
+        if earlier.loss() is None:
+            return
+        old, data = earlier.data, self.data
+        with data.state.store.lock:
+            for key, row in old.unsaved.items():
+                data.unsaved[key] = rows.join(key, data.unsaved.get(key, b""), row)
+            data.is_in_doubt |= old.is_in_doubt
+        self._why_lost = "the client has closed before they were saved"
+        old.unsaved, old.is_in_doubt = {}, False
 
     def leave(self) -> None:
         """Refuse updates, send the last ones, and then leave."""

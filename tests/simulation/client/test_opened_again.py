@@ -1,0 +1,69 @@
+"""What a client keeps when it is opened again, and drops when a test gives it another cluster."""
+
+import asyncio
+
+import pytest
+
+import quorate
+from process.behaviour.test_merging import PATH, Usage
+from support.virtual_time import in_virtual_time
+
+
+async def lose_updates(cluster, client, usage, *, is_entered):
+    """Close the client during an outage, with one delta on its way and 100 more updates."""
+    await client.open()
+    await (usage.open() if is_entered else usage.ready())
+    with cluster.cut(client):
+        usage.state.total.add(1)
+        await asyncio.sleep(1)
+        usage.state.total.add(100)
+        await client.close()
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("was_entered", "is_entered"), [(False, False), (False, True), (True, True)]
+)
+@in_virtual_time()
+async def test_lost_updates_are_reported_until_they_are_taken(cluster, was_entered, is_entered):
+    """The value works meanwhile."""
+    client = cluster.connect()
+    usage = client.merging(PATH, Usage)
+    await lose_updates(cluster, client, usage, is_entered=was_entered)
+    for _ in range(2):
+        async with client:
+            with pytest.raises(quorate.QuorateError, match="take_unsaved"):
+                await usage.flush()
+            await (usage.open() if is_entered else usage.ready())
+            usage.state.total.add(1_000)
+            with pytest.raises(quorate.QuorateError, match="take_unsaved"):
+                await usage.flush()
+    async with client:
+        assert usage.take_unsaved().total.so_far() in (100, 101)
+        assert (await usage.settled()).total.so_far() in (2_000, 2_001)
+
+
+@in_virtual_time()
+async def test_identities_are_kept(cluster):
+    """Those of ``authenticate`` join the one of ``auth=``."""
+    client = cluster.connect(auth=("bob", "secret"))
+    async with client:
+        await client.authenticate("digest", "ann:secret")
+        first = await client.whoami()
+    async with client:
+        assert await client.whoami() == first
+    assert ("digest", "ann") in first
+
+
+@in_virtual_time()
+async def test_the_next_test_inherits_neither(cluster):
+    """The fixture makes even a closed client start over."""
+    client = cluster.connect()
+    usage = client.merging(PATH, Usage)
+    async with client:
+        await client.authenticate("digest", "ann:secret")
+    await lose_updates(cluster, client, usage, is_entered=False)
+    client._engine.start_over()
+    async with client:
+        await usage.flush()
+        assert ("digest", "ann") not in await client.whoami()
