@@ -5,19 +5,28 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
+import time
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from quorate.late_imports import late_import
 
 T = TypeVar("T")
 
+GRACE_SECONDS: Final = 0.25
+"""How long work that watches its hold has to return by itself."""
+
+_RETRY_SECONDS: Final = 0.005
+_LOCKING: Final = frozenset({"importlib", "logging", "queue", "threading"})
+"""An exception between two instructions of these modules can leave a lock held for ever."""
+
 
 class Cancellable:
-    """One call of a plain function, in which another thread may raise ``CancelledError`` once.
+    """One call of a plain function, in which ``CancelledError`` can be raised once.
 
     Python raises it between two instructions, so a thread that waits in a system call gets it only
     when that returns. Under gevent it is raised where the greenlet waits.
@@ -25,39 +34,58 @@ class Cancellable:
 
     def __init__(self) -> None:
         self._mutex = threading.Lock()
-        self._raise: Callable[[], object] | None = None
+        self._try_raise: Callable[[], bool] = bool  # before the call, it fails
+        self._is_over = False
+        self._seen: object = None
 
     def call(self, function: Callable[[], T]) -> T:
         """Call ``function``. A cancellation comes out of this call, or not at all."""
         try:
-            self._raise = self._raiser()
+            if (gevent := _gevent()) is None:
+                self._try_raise = partial(self._raise_in_thread, threading.get_ident())
+            else:
+                self._try_raise = partial(self._raise_in_greenlet, gevent, gevent.getcurrent())
             return function()
         finally:
             with self._mutex:
-                self._raise = None
+                self._is_over = True
             for _ in range(2):  # Python raises a pending exception at a loop's jump at the latest
                 pass
 
     def cancel(self) -> None:
-        """Raise in the call's thread, if the call is in progress. Call this only once."""
-        with self._mutex:
-            if self._raise is not None:
-                self._raise()
+        """Start a thread that raises in the call as soon as that is safe. Call this only once."""
+        if self._is_over:
+            return
+        with suppress(RuntimeError):  # too many threads
+            threading.Thread(target=self._cancel, name="quorate-job-limit", daemon=True).start()
 
-    def _raiser(self) -> Callable[[], object]:
-        if (gevent := _gevent()) is not None:
-            greenlet = gevent.getcurrent()
+    def _cancel(self) -> None:
+        time.sleep(GRACE_SECONDS)
+        while True:
+            with self._mutex:
+                if self._is_over or self._try_raise():
+                    return
+            time.sleep(_RETRY_SECONDS)
 
-            def throw() -> None:
-                if self._raise is not None:
-                    greenlet.throw(asyncio.CancelledError())
-
-            return partial(gevent.get_hub().loop.run_callback_threadsafe, throw)
+    def _raise_in_thread(self, ident: int) -> bool:
         with late_import():
             ctypes = import_module("ctypes")
-        thread = ctypes.c_ulong(threading.get_ident())
-        error = ctypes.py_object(asyncio.CancelledError)
-        return partial(ctypes.pythonapi.PyThreadState_SetAsyncExc, thread, error)
+        thread, error = ctypes.c_ulong(ident), ctypes.py_object(asyncio.CancelledError)
+        if (frame := sys._current_frames().get(ident)) is None:  # noqa: SLF001 - it is documented
+            return False
+        before, self._seen = self._seen, (frame.f_code, frame.f_lasti)
+        is_waiting = frame.f_code is threading.Condition.wait.__code__ and before == self._seen
+        if not is_waiting and str(frame.f_globals.get("__name__")).split(".")[0] in _LOCKING:
+            return False
+        return bool(ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, error))
+
+    def _raise_in_greenlet(self, gevent: Any, greenlet: Any) -> bool:
+        def throw() -> None:
+            if not self._is_over:
+                greenlet.throw(asyncio.CancelledError())
+
+        gevent.get_hub().loop.run_callback(throw)
+        return True
 
 
 def run_on_new_loop(coroutine: Coroutine[Any, Any, T]) -> T:

@@ -119,8 +119,8 @@ class Worker(ABC):
             return
         if self._claim.overrun and self._call is not None:
             call, self._call = self._call, None
-            call.cancel()  # first, or it could hit the clean-up of work that watches its hold
             self._run.hold.end(self._claim.overrun)
+            call.cancel()
         if self._claim.term.stage is not Stage.HOLDING:
             self._run.hold.end()
 

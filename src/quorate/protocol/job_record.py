@@ -38,6 +38,9 @@ RECENT_RUNS: Final = 10
 OLDER_FAILURES: Final = 20
 """It has up to this many runs before those that failed or were interrupted."""
 
+HISTORY_KEY: Final = b'"history": ['
+"""Only a record with a history contains this, since quotes within a text are escaped."""
+
 TEXT_MAX: Final = 500
 """Characters of each text; the rest is cut off."""
 

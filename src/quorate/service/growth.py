@@ -198,7 +198,7 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
                 before = before or plain_bytes(len(path), 0)
             else:
                 after = present + data_factor(znode) * (size - data_size_of(znode))
-                reserve_percent = share_of_set(path, size)
+                reserve_percent = share_of_set(path, part.data or b"")
         elif isinstance(part, Delete):
             after = 0
         elif isinstance(part, SetAcl):

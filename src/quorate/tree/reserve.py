@@ -67,12 +67,12 @@ def share_of_create(path: bytes, data_bytes: int, *, is_transient: bool) -> int:
     return NO_RESERVE if cache_layout.is_for_a_reader(path, data_bytes) else HALF_RESERVE
 
 
-def share_of_set(path: bytes, data_bytes: int) -> int:
+def share_of_set(path: bytes, data: bytes) -> int:
     """For a znode that exists."""
-    if data_bytes > job_record.SIZE_MAX:
+    if len(data) > job_record.SIZE_MAX:
         return NO_RESERVE
-    if path.endswith(_JOB_RECORD):
-        return JOB_RESERVE
+    if path.endswith(_JOB_RECORD):  # histories would use up the reserve; a leader can drop its own
+        return NO_RESERVE if job_record.HISTORY_KEY in data else JOB_RESERVE
     # A worker with a new release of a class must note that before it can empty the inboxes.
     return WHOLE_RESERVE if parent_of(path).endswith(b"/actors") else NO_RESERVE
 

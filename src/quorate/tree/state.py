@@ -234,7 +234,7 @@ class State:
         size = len(data or b"")
         if self.policy_quotas is not None and size > data_size_of(znode):
             growth = data_factor(znode) * (size - data_size_of(znode))
-            self.policy_quotas.require(path, 0, growth, share_of_set(path, size))
+            self.policy_quotas.require(path, 0, growth, share_of_set(path, data or b""))
 
     def count_data(
         self, path: bytes, znode: Stored, data: bytes | None, *, is_checked: bool

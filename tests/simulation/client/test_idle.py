@@ -66,7 +66,7 @@ async def test_waiting_jobs_share_one_write_in_five_seconds(ann, bob, count):
     """Each process leads half of them. Only that job is read, also by the one that stands by."""
     await open_jobs(ann)
     await open_jobs(bob)
-    await asyncio.sleep(6)
+    await asyncio.sleep(21)
     sent = requests_by_name(count)
     await asyncio.sleep(10)
     assert sent["set"] == 2 * 2

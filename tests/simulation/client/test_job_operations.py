@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
 from itertools import pairwise
 
@@ -10,6 +10,7 @@ import pytest
 
 import quorate
 from quorate.client.core.agenda import Agenda
+from quorate.client.core.job import JobCore
 from quorate.client.core.job_share import JobShare
 from quorate.protocol import job_record
 from simulation.client.test_restores import back_up, now, restore, restored
@@ -184,13 +185,15 @@ async def test_a_run_that_ignores_its_limit_shows_as_failed_and_is_waited_for(cl
 
 
 def serves_a_restored_request(patches):
-    patches.put(Agenda, "_drop_old_request", lambda _self: None)
+    original = JobCore._drop_old_request
+    patches.put(JobCore, "_drop_old_request", lambda *given: original(*given[:-1], 0))
 
 
 def retries_a_restored_run(patches):
     patches.put(Agenda, "_retries_of", lambda self, _run: self._retries)
 
 
+@pytest.mark.long
 @catches(serves_a_restored_request, retries_a_restored_run)
 @restored()
 async def test_a_restore_repeats_no_request_and_no_run(cluster, ann):
@@ -223,18 +226,72 @@ async def test_a_full_quota_shortens_the_history_and_stops_no_run(client):
     assert 1 < len(await job.history()) < job_record.RECENT_RUNS
 
 
+@in_virtual_time()
+async def test_steady_requests_take_turns_with_the_schedule(client):
+    """Each run asks for the next."""
+
+    async def work(_run):
+        await job.run_now()
+        await asyncio.sleep(0.3)
+
+    async with (job := client.job(PATH, work, every_ms=500)):
+        await asyncio.sleep(2.5)
+    causes = [cause for cause, *_ in await outcomes(client)]
+    assert causes.count("schedule") >= 3 and causes.count("request") >= 3
+
+
+@in_virtual_time()
+async def test_an_acl_without_delete_refuses_orders_and_stops_no_occurrence(client, caplog):
+    """An operator with more rights may have left a request."""
+    work, rights = Work(), quorate.Permission.ALL & ~quorate.Permission.DELETE
+    await client.ensure(PATH)
+    acl = [quorate.AclEntry(rights, "world", "anyone")]
+    async with client.job(PATH, work.perform, every_ms=2_000, acl=acl) as job:
+        with pytest.raises(quorate.NoAuth):
+            await job.pause()
+        await client.create(f"{PATH}/__job__/requested")
+        await asyncio.sleep(6)
+    assert (len(work.runs), caplog.text.count("lacks DELETE")) == (3, 1)
+
+
+@pytest.mark.long
+@in_virtual_time()
+async def test_the_next_leader_waits_for_a_run_that_has_not_stopped_at_its_limit(cluster, ann, bob):
+    """It waits twice the usual time, although the record shows a failure."""
+    spans = []
+
+    async def work(_run):
+        spans.append(span := [now(), now() + (40 if spans else 25)])
+        while now() < span[1]:
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(span[1] - now())
+
+    options = {"every_ms": DAY, "timeout_ms": 26_000, "retries": 1}
+    async with ann.job(PATH, work, **options) as job, bob.job(PATH, Work().perform, **options):
+        for runs in (1, 2):
+            await job.run_now()
+            await until(lambda runs=runs: len(spans) == runs)
+        await asyncio.sleep(28)
+        with cluster.cut(ann):
+            await asyncio.sleep(spans[1][1] - now())
+            assert (await outcomes(bob))[0] == ("request", 1, "failed")
+
+
 # ---- the spread over processes -------------------------------------------------------------------
 
 
-async def offer(stack, client, name, numbers):
+async def offer(stack, cluster, name, numbers):
+    """Start a process with these jobs, and return its client."""
+    client = await stack.enter_async_context(cluster.connect(session_timeout_ms=2_000))
     for number in numbers:
         job = client.job(f"/jobs/{number}", Work().perform, every_ms=DAY, note=name)
         await stack.enter_async_context(job)
+    return client
 
 
-async def leaders(client, count):
+async def leaders(client, count, seconds=7):
     """After the jobs have had time to move: the first contender of each."""
-    await asyncio.sleep(2)
+    await asyncio.sleep(seconds)
     return [(await client.lock(f"/jobs/{number}").contenders())[0] for number in range(count)]
 
 
@@ -247,16 +304,16 @@ def test_twelve_jobs_spread_evenly_as_processes_come_and_go(groups):
     """Also if each group has only a few of them."""
 
     @in_virtual_time(groups=groups)
-    async def scenario(cluster, ann, bob):
+    async def scenario(cluster, ann):
         await ann.ensure("/jobs")
         if groups > 1:
             await ann.spread("/jobs")
         async with AsyncExitStack() as stack:
-            await offer(stack, ann, "ann", range(12))
-            await offer(stack, bob, "bob", range(12))
+            await offer(stack, cluster, "ann", range(12))
+            await offer(stack, cluster, "bob", range(12))
             assert shares(await leaders(ann, 12)) == [6, 6]
-            async with cluster.connect() as carl, AsyncExitStack() as own:
-                await offer(own, carl, "carl", range(12))
+            async with AsyncExitStack() as own:
+                await offer(own, cluster, "carl", range(12))
                 assert shares(await leaders(ann, 12)) == [4, 4, 4]
             assert shares(await leaders(ann, 12)) == [6, 6]
 
@@ -266,20 +323,31 @@ def test_twelve_jobs_spread_evenly_as_processes_come_and_go(groups):
 def forgets_to_whom_it_has_handed_over(patches):
     original = JobShare.hands_over
 
-    def hands_over(self, job, others, now_ms):
-        if is_over := original(self, job, others, now_ms):
-            self.note_open(job, now_ms, is_open=True)
-        return is_over
+    def hands_over(self, job, others):
+        self.note_open(job, is_open=True)
+        return original(self, job, others)
 
     patches.put(JobShare, "hands_over", hands_over)
 
 
 @catches(forgets_to_whom_it_has_handed_over)
 @in_virtual_time()
-async def test_jobs_come_to_rest_among_processes_with_different_jobs(ann, bob):
+async def test_jobs_come_to_rest_among_processes_with_different_jobs(cluster, ann):
     """Each leads more than half of its jobs, whoever has the one that they share."""
     async with AsyncExitStack() as stack:
-        await offer(stack, ann, "ann", [0, 1, 2])
-        await offer(stack, bob, "bob", [0, 3, 4])
+        await offer(stack, cluster, "ann", [0, 1, 2])
+        await offer(stack, cluster, "bob", [0, 3, 4])
         before = await leaders(ann, 1)
-        assert await leaders(ann, 1) == before
+        assert await leaders(ann, 1, seconds=3) == before
+
+
+@in_virtual_time()
+async def test_no_job_is_handed_to_a_process_that_has_died(cluster, ann):
+    """Its replacement starts while its session still lives."""
+    async with AsyncExitStack() as stack:
+        await offer(stack, cluster, "ann", range(6))
+        bob = await offer(stack, cluster, "bob", range(6))
+        assert shares(await leaders(ann, 6, seconds=3)) == [3, 3]
+        with cluster.cut(bob):
+            await offer(stack, cluster, "carl", range(6))
+            assert shares(await leaders(ann, 6, seconds=1.2)) == [3, 3]

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import sys
+import threading
 from functools import partial
 
 import pytest
 
 import quorate
+from quorate.client import job_threads
 from quorate.client.core.agenda import Agenda
 from quorate.client.schedule import Every, schedule_of
 from quorate.protocol.job_record import JobRecord, Occurrence
@@ -117,3 +121,24 @@ def test_cron_without_its_extra_says_what_to_install(monkeypatch):
     schedule_of(1, None, "UTC")
     with pytest.raises(quorate.UsageError, match=r"quorate-raft\[cron\]"):
         schedule_of(None, "@daily", "UTC")
+
+
+def test_a_time_limit_is_not_raised_within_logging(monkeypatch):
+    """It could leave the handler's lock held, and with that stop every thread that logs."""
+    monkeypatch.setattr(job_threads, "GRACE_SECONDS", 0)
+    handler, log = logging.NullHandler(), logging.getLogger("limited job")
+    handler.handle, handler.emit = partial(logging.Handler.handle, handler), bool
+    handler.lock = threading.RLock()
+    for name, value in {"handlers": [handler], "propagate": False}.items():
+        monkeypatch.setattr(log, name, value)
+
+    def work():
+        while True:
+            log.error("row")
+
+    for _ in range(5):
+        call = job_threads.Cancellable()
+        call.cancel()  # even before the call has begun
+        with pytest.raises(asyncio.CancelledError) as caught:
+            call.call(work)
+        assert "logging" not in str(caught.traceback[-1].path)

@@ -250,13 +250,15 @@ def test_overwrites_are_not_refused(level):
 
 
 def test_a_job_has_a_reserve_beyond_that_of_locks():
-    """Its record changes its length with every run."""
+    """Its record changes its length with every run. A pause fits too, but not a history."""
     trio = Capped()
     assert trio.send(wire.create(b"/job"), wire.create(b"/job/__job__", b"{}")) == [0, 0]
     locks = [wire.create(b"/locks/", b"me", EPHEMERAL_SEQUENTIAL)] * 200
     assert trio.fill().send(*locks)[-1] == FULL
     record = wire.multi([wire.check(b"/job", 0), wire.set_data(b"/job/__job__", bytes(2_000))])
     assert trio.send(record, wire.set_data(b"/job", bytes(2_000))) == [0, FULL]
+    assert trio.send(wire.create(b"/job/__job__/paused")) == [0]
+    assert trio.send(wire.set_data(b"/job/__job__", b'{"history": [' + bytes(2_000))) == [FULL]
 
 
 @pytest.mark.long

@@ -5,6 +5,7 @@ It sends nothing; ``job.py`` writes the result.
 Invariants:
     * ``settled_ms`` passes an occurrence only by claiming it or counting it as missed or unknown
     * a pause comes first, then a request, then a retry, then the schedule
+    * requests and occurrences take turns if both wait
 """
 
 from __future__ import annotations
@@ -72,7 +73,6 @@ class Agenda:
         due_ms: of the run to claim; None if there is none.
         attempt: of that run.
         cause: of that run.
-        takes_request: the write deletes the request, which has run or must not.
         remarks: what to log once the record is written.
     """
 
@@ -91,14 +91,13 @@ class Agenda:
         self.remarks: list[str] = []
         self._schedule, self._date_ms, self._awaited_ms = schedule, date_ms, awaited_ms
         self._orders, self._retries, self._restored_ms = orders, retries, restored_ms
-        self.attempt, self.cause, self.takes_request = 1, SCHEDULE, False
+        self.attempt, self.cause = 1, SCHEDULE
         self._note_interruption()
         self._review_retry()
         self._rewind()
         self._adopt_schedule()
         if restored_ms:
             self._pass_gap(restored_ms + SKEW_MAX_MS)  # an old leader's clock may have been ahead
-            self._drop_old_request()
         self.due_ms = None if self._is_paused() else self._choose(missed)
         self.record = self.record._replace(next_due_ms=schedule.after(self.record.settled_ms))
 
@@ -150,15 +149,6 @@ class Agenda:
             self.remarks.append("its last run is not tried again, after a restore or a deployment")
         self.record = self.record._replace(retry_ms=latest_ms and min(retry_ms, latest_ms))
 
-    def _drop_old_request(self) -> None:
-        requested_ms = self._orders.requested_ms
-        if requested_ms is not None and requested_ms <= self._restored_ms:
-            self.remarks.append(
-                f"the cluster was restored, and may have served the request of "
-                f"{self._show(requested_ms)} to run now before that; it is not run"
-            )
-            self._orders, self.takes_request = self._orders._replace(requested_ms=None), True
-
     def _rewind(self) -> None:
         """Reset a record dated far in the future, or a wrong clock would stop the job till then."""
         settled_ms = self.record.settled_ms
@@ -201,10 +191,12 @@ class Agenda:
     def _choose(self, missed: Missed) -> int | None:
         last, retry_ms = self.record.last, self.record.retry_ms
         is_requested = self._orders.requested_ms is not None
-        if is_requested:
-            self.cause, self.takes_request = REQUEST, True
         if last is None or retry_ms is None:
-            return self._free_date_ms() if is_requested else self._choose_occurrence(missed)
+            is_its_turn = not is_requested or (last is not None and last.cause != SCHEDULE)
+            due_ms = self._choose_occurrence(missed) if is_its_turn else None
+            if due_ms is None and is_requested:
+                due_ms, self.cause = self._free_date_ms(), REQUEST
+            return due_ms
         if not (is_requested or self._is_due(retry_ms)):
             return None
         self.attempt, self.cause = last.attempt + 1, REQUEST if is_requested else RETRY

@@ -37,7 +37,7 @@ from quorate.client.core.participant import (
     Steps,
     ask,
 )
-from quorate.client.errors import BadVersion, NodeExists, NoNode, QuotaExceeded
+from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode, QuotaExceeded
 from quorate.client.schedule import Schedule
 from quorate.client.values import OPEN_ACL, READ_ACL, AclEntry, Stat, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
@@ -117,7 +117,6 @@ class JobCore(Participant):
         self.retries, self._timeout_ms, self._wall_ms = retries, timeout_ms, wall_ms
         self._share = share or JobShare()
         self._process = 0
-        self._others: frozenset[str] = frozenset()  # as listed with the watch on PARENT
         self.term: Term | None = None
         self._claim: Claim | None = None  # until the record shows how it ended
         self._date_offset_ms = 0  # the date minus the client's clock
@@ -154,7 +153,7 @@ class JobCore(Participant):
 
     def run(self) -> Steps[None]:
         """Contend for the lock and lead the job until ``leave``, retrying after every error."""
-        self._share.note_open(self, self.core.now_ms, is_open=True)
+        self._share.note_open(self, is_open=True)
         while self._claim is not None or not self.wants_out:
             try:
                 yield from self._take_part()
@@ -162,7 +161,7 @@ class JobCore(Participant):
                 yield self.core.now_ms + RETRY_MS
             except QuorateError as error:
                 yield from self._on_refusal(error)
-        self._share.note_open(self, self.core.now_ms, is_open=False)
+        self._share.note_open(self, is_open=False)
         self._resign()
         self._unwatch(keep=())
         while self.term and self.term.stage is not Stage.OUT and self.term.error is None:
@@ -227,7 +226,7 @@ class JobCore(Participant):
 
     def _lead(self, term: Term) -> Steps[None]:
         """Bring the record up to date; then start a run, or sleep."""
-        if term.awaited_ms is None and (yield from self._hand_over()):
+        if term.awaited_ms is None and (yield from self._hand_over(term)):
             return
         try:
             stat = yield from ask(self._touch(term))
@@ -240,11 +239,14 @@ class JobCore(Participant):
         date_ms = self._date_ms(self.core.now_ms)
         found = job_record.decode(znode.data) if znode else None
         record = term.record = found or term.record or JobRecord(self.schedule.text, date_ms)
+        restored_zxid = self.core.layout.restored_zxid if found and self.core.layout else 0
+        restored_ms = job_record.restored_ms(term.fence, date_ms, restored_zxid)
+        usable = orders if term.takes_requests else orders._replace(requested_ms=None)
+        if (yield from self._drop_old_request(term, usable, restored_ms)):
+            return
         if self._may_still_run(term, record, date_ms):
             yield self.core.now_ms + GRACE_POLL_MS
             return
-        restored_zxid = self.core.layout.restored_zxid if found and self.core.layout else 0
-        restored_ms = job_record.restored_ms(term.fence, date_ms, restored_zxid)
         agenda = Agenda(
             record,
             self.schedule,
@@ -252,7 +254,7 @@ class JobCore(Participant):
             date_ms,
             term.awaited_ms,
             restored_ms,
-            orders,
+            usable,
             self.retries,
         )
         if found is None and self._has_seen_record:
@@ -262,10 +264,10 @@ class JobCore(Participant):
         if agenda.due_ms is not None:
             yield from self._start(term, agenda, agenda.due_ms, znode)
             return
-        if agenda.takes_request or agenda.record != found:
-            taken = self._taking(agenda)
-            if not (yield from self._write(agenda.record, znode, term, agenda.remarks, taken)):
-                return
+        if agenda.record != found and not (
+            yield from self._write(agenda.record, znode, term, agenda.remarks)
+        ):
+            return
         self.refusal = None
         is_on_schedule = agenda.wake_ms == agenda.record.next_due_ms
         term.awaited_ms = agenda.wake_ms if is_on_schedule else None
@@ -279,6 +281,7 @@ class JobCore(Participant):
         """Sleep until a run, a turn at the clocks, an order, or a change of the date or record."""
         scheduler, lookout, restore_ms = self.scheduler, self.scheduler.lookout, None
         wake, order = partial(scheduler.wake, self), PAUSED if orders.is_paused else REQUESTED
+        was_given = orders.is_paused or orders.requested_ms is not None
         with lookout.waiting(wake, self.core.now_ms):
             while term.stage is Stage.HOLDING and self.scheduler is scheduler and self.idle:
                 now_ms, turn_ms = self.core.now_ms, lookout.turn_ms(wake)
@@ -299,26 +302,54 @@ class JobCore(Participant):
                     record, is_given = yield from self._watch_record(order)
                     if record is None:  # not at once, since a recursive delete needs time
                         restore_ms = self.core.now_ms + POLL_MS
-                    elif record != term.record or is_given != orders.is_paused:
+                    elif record != term.record or is_given != was_given:
                         return
-                elif not (yield from self._hand_over()):
-                    calm_ms = self._share.calm_ms if self._share.calm_ms > now_ms else None
+                elif not (yield from self._hand_over(term)):
+                    calm_ms = term.calm_ms if term.calm_ms > now_ms else None
                     yield min(filter(None, (due_ms, turn_ms, calm_ms)), default=None)
 
-    def _hand_over(self) -> Steps[bool]:
-        """Resign if this process leads more than its share of the jobs; return whether it has."""
+    def _hand_over(self, term: Term) -> Steps[bool]:
+        """Resign if this process leads more than its share of the jobs; return whether it has.
+
+        The queue must have been the same for a session timeout. By then a dead process has left it,
+        and a new one has opened all its jobs.
+        """
         if not self._share.has_spare:
             return False
         if PARENT not in self._watches:
             listing = requests.children(*self._at())
             self._watch(PARENT, listing)
             (names,) = yield from self._read([listing])
-            others = job_record.processes(names or ())[1:]
+            queue = job_record.processes(names or ())[1:]
             # An earlier release would keep every job, and ignore its orders.
-            self._others = frozenset(others if all(others) else ())
-        if is_over := self._share.hands_over(self, self._others, self.core.now_ms):
-            self._resign()
-        return is_over
+            if (others := frozenset(queue if all(queue) else ())) != term.others:
+                term.others, term.calm_ms = others, self.core.now_ms + self.core.session.timeout_ms
+        if self.core.now_ms < term.calm_ms or not self._share.hands_over(self, term.others):
+            return False
+        self._resign()
+        return True
+
+    def _drop_old_request(self, term: Term, orders: Orders, restored_ms: int) -> Steps[bool]:
+        """Delete a request that a restored backup contains; return whether there was one."""
+        if orders.requested_ms is None or orders.requested_ms > restored_ms:
+            return False
+        (answer,) = yield [requests.Multi([term.guard(), self._taking()])]
+        if not isinstance(answer, QuorateError):
+            self._remark(
+                "the cluster was restored, and may have served the request of "
+                f"{self.schedule.local(orders.requested_ms).isoformat()} before; it is not run"
+            )
+        elif not (isinstance(answer, NoNode) or self._is_denied(term, answer, part=1)):
+            raise answer
+        return True
+
+    def _is_denied(self, term: Term, error: object, part: int) -> bool:
+        """Whether an ACL has refused this part, which deletes a request. The schedule goes on."""
+        if not isinstance(error, NoAuth) or error.part != part:
+            return False
+        term.takes_requests = False
+        self._remark("it ignores requests to run now, since it lacks DELETE in its record's ACL")
+        return True
 
     def _touch(self, term: Term) -> requests.Request[Any]:
         """Build a no-op write, whose mtime is the service's date; later reads are not stale."""
@@ -340,7 +371,7 @@ class JobCore(Participant):
 
     def _may_still_run(self, term: Term, record: JobRecord, date_ms: int) -> bool:
         """Whether to wait for the previous leader's run, which may be cut off rather than dead."""
-        if record.last is None or record.last.outcome != RUNNING:
+        if record.last is None or record.last.ended_ms or record.last.outcome == INTERRUPTED:
             return False
         if term.grace_due_ms is None:
             left_ms = 2 * record.usual_ms - max(date_ms - record.last.started_ms, 0)
@@ -357,15 +388,15 @@ class JobCore(Participant):
         )
         claim = self._claim = Claim(term, agenda.record, run)
         term.worker = claim
-        taken = self._taking(agenda)
+        taken = self._taking() if agenda.cause == REQUEST else None
         written = yield from self._write(agenda.claimed(run), znode, term, agenda.remarks, taken)
         if written and not _has_new_order(znode, written) and self._may_begin(term):
             self.running, self.refusal, term.awaited_ms = claim, None, None
             claim.limit_ms = self._timeout_ms and self.core.now_ms + self._timeout_ms
             self.scheduler.report(self)
 
-    def _taking(self, agenda: Agenda) -> requests.Request[Any] | None:
-        return requests.delete(*self._at(REQUESTED), None) if agenda.takes_request else None
+    def _taking(self) -> requests.Request[Any]:
+        return requests.delete(*self._at(REQUESTED), None)
 
     def _conclude(self, claim: Claim) -> Steps[None]:
         """Record the end of the run, or give back a claim whose work has not started."""
@@ -477,6 +508,8 @@ class JobCore(Participant):
         if isinstance(answer, (BadVersion, NodeExists, NoNode)):
             if guard is not None and answer.part == 0:
                 guard.is_refuted_by(answer)
+            return None
+        if guard is not None and order is not None and self._is_denied(guard, answer, part=2):
             return None
         if isinstance(answer, QuotaExceeded) and record.history:  # it must not stop the job
             shorter = record._replace(history=record.history[: len(record.history) // 2])

@@ -12,27 +12,16 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import Final
-
-CALM_MS: Final = 1_000
-"""How long a process waits after it has opened or closed a job, since more are likely to follow."""
-
 
 class JobShare:
-    """The jobs of one client in one process.
-
-    Attributes:
-        calm_ms: before this time the process hands over nothing.
-    """
+    """The jobs of one client in one process."""
 
     def __init__(self) -> None:
-        self.calm_ms = 0
         self._handed_to: dict[object, frozenset[str]] = {}  # has every open job
         self._led: set[object] = set()
 
-    def note_open(self, job: object, now_ms: int, *, is_open: bool) -> None:
+    def note_open(self, job: object, *, is_open: bool) -> None:
         """Record that a job was opened or closed."""
-        self.calm_ms = now_ms + CALM_MS
         if is_open:
             self._handed_to[job] = frozenset()
         else:
@@ -47,10 +36,10 @@ class JobShare:
         """Whether the process leads more than one job, and so must know who else offers them."""
         return len(self._led) > 1
 
-    def hands_over(self, job: object, others: frozenset[str], now_ms: int) -> bool:
+    def hands_over(self, job: object, others: frozenset[str]) -> bool:
         """Whether to give up a job that these other processes offer too; if so, remember that."""
         share = -(-len(self._handed_to) // (1 + len(others)))
-        if not others or len(self._led) <= share or now_ms < self.calm_ms:
+        if not others or len(self._led) <= share:
             return False
         is_new, self._handed_to[job] = self._handed_to.get(job) != others, others
         return is_new

@@ -21,6 +21,9 @@ class Term(ContenderCore):
         record: the job's record as this leader last read or wrote it; nobody else claims meanwhile.
         awaited_ms: the occurrence that it has been waiting for.
         grace_due_ms: until when it waits for the end of a predecessor's run.
+        others: the other processes in the queue, as listed last.
+        calm_ms: when they will have been the same for a session timeout.
+        takes_requests: False once an ACL has kept it from deleting one.
     """
 
     def __init__(self, job: Participant, share: JobShare, process: int, **arguments: Any) -> None:
@@ -29,6 +32,9 @@ class Term(ContenderCore):
         self.record: JobRecord | None = None
         self.awaited_ms: int | None = None
         self.grace_due_ms: int | None = None
+        self.others: frozenset[str] = frozenset()
+        self.calm_ms = 0
+        self.takes_requests = True
         self._job, self._share = job, share
 
     def _new_prefix(self) -> str:

@@ -86,10 +86,12 @@ class JobOrders:
         raise NoNode(f"there is no job at {shown_path(self._path)}: {reason}", self._path)
 
     async def _give(self, order: str) -> bool:
-        try:  # without CREATE in its ACL it can have no child, which would keep it from going
-            await self._client.create(
-                join(self._path, order), acl=READ_ACL, timeout_ms=self._left_ms
-            )
+        path = join(self._path, order)
+        try:
+            async with self._client.transaction(timeout_ms=self._left_ms) as change:
+                change.create(path, acl=READ_ACL)  # so that it can get no child
+                change.delete(path)  # an ACL that forbids this would keep the order for ever
+                change.create(path, acl=READ_ACL)
         except NodeExists:
             return False
         return True

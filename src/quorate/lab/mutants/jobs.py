@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.client.core import agenda, job, job_term
+from quorate.client.core import agenda, job, job_term, requests
 from quorate.client.core.agenda import Agenda
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.job import JobCore
@@ -189,8 +189,9 @@ def overlooks_a_late_pause(*_: Any) -> bool:
 
 
 @OPERATED.mutant(JobCore, "_taking", _JOBS)
-def keeps_a_served_request(*_: Any) -> None:
+def keeps_a_served_request(self: JobCore) -> Any:
     """The claim of a requested run deletes the request."""
+    return requests.check(*self._at(), None)
 
 
 @OPERATED.mutant(JobCore, "_request_again", _JOBS)

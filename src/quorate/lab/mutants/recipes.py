@@ -18,6 +18,7 @@ from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.job import Job
+from quorate.client.recipes.job_orders import JobOrders
 from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Membership
 from quorate.client.recipes.merging import Replica
@@ -29,6 +30,7 @@ from quorate.lab.mutants.mutant import Group
 
 LOCKS = Group("lock recipes", workload="locks", faults=("none",))
 JOBS = Group("job recipe", workload="jobs", faults=("none",))
+ORDERS = Group("job orders", workload="operated-jobs", faults=("none",))
 VALUES = Group("value recipes", workload="caches", faults=("none",))
 MERGING = Group("merging recipe", workload="merging", faults=("none",))
 
@@ -101,6 +103,14 @@ async def passes_a_barrier_after_a_timeout(original: Any, self: Barrier, timeout
 @JOBS.mutant(Job, "_stop", _JOBS)
 async def closes_a_job_during_its_run(_self: Job, _worker: Any) -> None:
     """Closing a job waits for the run in progress."""
+
+
+@ORDERS.mutant(JobOrders, "run_now", _JOBS)
+async def asks_for_a_run_twice(original: Any, self: JobOrders) -> None:
+    """One call of ``run_now`` makes one request."""
+    await original(self)
+    await self._engine.sleep(300)
+    await original(self)
 
 
 @JOBS.mutant(Worker, "_finish", _JOBS)
