@@ -277,6 +277,22 @@ async def test_the_next_leader_waits_for_a_run_that_has_not_stopped_at_its_limit
             assert (await outcomes(bob))[0] == ("request", 1, "failed")
 
 
+@restored()
+async def test_a_request_after_a_restore_outlasts_the_one_in_the_backup(cluster, ann):
+    """The backup still shows the old process, so the request comes before any leader."""
+    work = Work(seconds=1)
+    async with ann.job(PATH, work.perform, every_ms=DAY) as job:
+        await job.run_now()
+        await until(lambda: work.runs)
+        await job.run_now()
+        await back_up(cluster)
+        await until(lambda: len(work.runs) == 2)
+    await restore(cluster)
+    async with cluster.connect() as bob, bob.job(PATH, work.perform, every_ms=DAY) as job:
+        await job.run_now()
+        await until(lambda: len(work.runs) == 3)
+
+
 # ---- the spread over processes -------------------------------------------------------------------
 
 

@@ -7,7 +7,7 @@ claim, and reports its end with ``finish``.
 Invariants:
     * work starts only after its claim, which the hold guards, has been acknowledged
     * a claim whose work has not started is given back, so a lost reply costs no occurrence
-    * it does not start if an order came before its claim; the claim's reply shows that
+    * it does not start in a pause that came before its claim; the claim's reply shows new orders
     * a request to run is deleted by its claim, and comes back if that is given back
     * from the claim until the end is recorded, the znode stays for as long as its session
     * only ``leave`` and the end of the client stop it
@@ -390,10 +390,18 @@ class JobCore(Participant):
         term.worker = claim
         taken = self._taking() if agenda.cause == REQUEST else None
         written = yield from self._write(agenda.claimed(run), znode, term, agenda.remarks, taken)
-        if written and not _has_new_order(znode, written) and self._may_begin(term):
+        if not written or (yield from self._is_paused_since(znode, written)):
+            return
+        if self._may_begin(term):
             self.running, self.refusal, term.awaited_ms = claim, None, None
             claim.limit_ms = self._timeout_ms and self.core.now_ms + self._timeout_ms
             self.scheduler.report(self)
+
+    def _is_paused_since(self, read: Znode | None, written: Stat | str) -> Steps[bool]:
+        """Whether a pause has come between the record's read and its write, and still lasts."""
+        if read is None or isinstance(written, str) or written.cversion == read.stat.cversion:
+            return False
+        return (yield from self._read([requests.exists(*self._at(PAUSED))])) != [None]
 
     def _taking(self) -> requests.Request[Any]:
         return requests.delete(*self._at(REQUESTED), None)
@@ -452,7 +460,7 @@ class JobCore(Participant):
 
     def _request_again(self) -> Steps[requests.Request[Any] | None]:
         """Build the write that gives a request back, unless a newer one stands for it."""
-        (stat,) = yield from self._stats([REQUESTED])
+        (stat,) = yield from self._read([requests.exists(*self._at(REQUESTED))])
         wire_path, path = self._at(REQUESTED)
         part = requests.create_part(wire_path, b"", READ_ACL)
         return None if stat else requests.create(part, wire_path, path)
@@ -523,8 +531,3 @@ class JobCore(Participant):
             self.term.record, self._has_seen_record = record, True
         written: Stat | str = answer[parts.index(write)]
         return written
-
-
-def _has_new_order(read: Znode | None, written: Stat | str) -> bool:
-    """Whether the record's children have changed between its read and its write."""
-    return read is not None and isinstance(written, Stat) and written.cversion != read.stat.cversion

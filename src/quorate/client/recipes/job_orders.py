@@ -42,7 +42,15 @@ class JobOrders:
             raise self._refusal("is paused; resume it first")
         if not processes:
             raise self._refusal("is open in no process; start one first")
-        await self._give(REQUESTED)
+        if await self._give(REQUESTED):
+            return
+        path = join(self._path, REQUESTED)
+        try:  # the leader drops the waiting request if that is from before a restore
+            async with self._client.transaction(timeout_ms=self._left_ms) as change:
+                change.delete(path)
+                change.create(path, acl=READ_ACL)
+        except NoNode:
+            await self._give(REQUESTED)
 
     async def pause(self) -> bool:
         record, processes = await self._read()

@@ -182,9 +182,10 @@ def ignores_a_pause(_self: Agenda) -> bool:
     return False
 
 
-@OPERATED.mutant(job, "_has_new_order", _JOBS)
-def overlooks_a_late_pause(*_: Any) -> bool:
+@OPERATED.mutant(JobCore, "_is_paused_since", _JOBS)
+def overlooks_a_late_pause(*_: Any) -> Steps[bool]:
     """A leader gives its claim back if a pause has come between its read and the claim."""
+    yield []
     return False
 
 

@@ -43,7 +43,15 @@ class JobOrders:
             raise self._refusal("is paused; resume it first")
         if not processes:
             raise self._refusal("is open in no process; start one first")
-        self._give(REQUESTED)
+        if self._give(REQUESTED):
+            return
+        path = join(self._path, REQUESTED)
+        try:  # the leader drops the waiting request if that is from before a restore
+            with self._client.transaction(timeout_ms=self._left_ms) as change:
+                change.delete(path)
+                change.create(path, acl=READ_ACL)
+        except NoNode:
+            self._give(REQUESTED)
 
     def pause(self) -> bool:
         record, processes = self._read()

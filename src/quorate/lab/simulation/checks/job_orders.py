@@ -38,7 +38,7 @@ class OrderChecker(JobChecker):
         self.calls: list[Call] = []
         self.orders: dict[str, int] = {}
         self._written_zxid = 0
-        self._while_paused: set[tuple[int, int, int]] = set()
+        self._pauses: dict[tuple[int, int, int], int] = {}  # the czxid, by a claim within it
         self._claimed_us: dict[tuple[int, int, int], int] = {}
 
     def on_tree(self, tree: Tree) -> None:
@@ -66,9 +66,9 @@ class OrderChecker(JobChecker):
         if new is None or (run := _claim_between(old, new)) is None:
             return
         self._claimed_us[run.claim] = self._world.now_us
-        self._while_paused.discard(run.claim)  # it may have been given back
+        self._pauses.pop(run.claim, None)  # it may have been given back
         if 0 < self.orders.get(job_record.PAUSED, 0) < self._written_zxid:
-            self._while_paused.add(run.claim)
+            self._pauses[run.claim] = self.orders[job_record.PAUSED]
         if old is not None and not self._is_tampered:
             self.retries_follow_failures_and_end(old.last, run)
 
@@ -82,8 +82,9 @@ class OrderChecker(JobChecker):
 
     @safety("documentation: jobs")
     def a_paused_job_starts_nothing(self, work: Work) -> str | None:
-        """No run begins whose claim has come after a pause and before its end."""
-        is_paused = work.claim.occurrence.claim in self._while_paused
+        """During a pause no run begins, unless it was claimed before that pause."""
+        pause = self.orders.get(job_record.PAUSED, -1)
+        is_paused = self._pauses.get(work.claim.occurrence.claim) == pause
         return f"{work} begins in a paused job" if is_paused else None
 
     @safety("documentation: jobs")
