@@ -105,7 +105,7 @@ def from_timedelta(value: object) -> object:
     """A ``timedelta`` in whole milliseconds, rounded away from zero; any other value as it is."""
     if not isinstance(value, timedelta):
         return value
-    return value // _MILLISECOND if value.days < 0 else -(-value // _MILLISECOND)
+    return value // _MILLISECOND if value.days < 0 else -(value // -_MILLISECOND)
 
 
 def as_setting(value: object) -> object:
@@ -120,7 +120,8 @@ def milliseconds(name: str, value: object, least: int = 1) -> int:
         raise UsageError(f"{name} is a number of milliseconds or a timedelta, not {value!r}")
     if not least <= number <= NUMBER_MAX:
         raise UsageError(
-            f"{name} is a number of milliseconds from {least} to {NUMBER_MAX:,}, not {value!r}"
+            f"{name} is a number of milliseconds from {least} to {NUMBER_MAX:,} (24 days), "
+            f"not {value!r}"
         )
     return math.ceil(number)
 

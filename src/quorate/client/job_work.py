@@ -184,8 +184,11 @@ class Worker(ABC):
             is_cancelled = isinstance(error, asyncio.CancelledError)
             is_overrun = is_cancelled and self._claim.overrun
             if error is not None and not (is_cancelled and run.hold.contender.lost):
-                text = "" if is_overrun else "".join(traceback.format_exception_only(error))
-                where, how = _place_of(error), "exceeded its timeout_ms" if is_overrun else "failed"
+                text = "" if is_overrun else _text_of(error)
+                where, how = (
+                    _place_of(_first_of(error)),
+                    "exceeded its timeout_ms" if is_overrun else "failed",
+                )
                 facts = (self.job.parent, run.due.isoformat(), how)
                 work_logger.error("job %s: the run due at %s %s", *facts, exc_info=error)
         finally:
@@ -199,6 +202,19 @@ def trouble_of(run: Run, error: BaseException | None) -> Exception | None:
     if run.hold.lost:
         return HoldLost(run.hold.lost)
     return None if error is None else RuntimeError(repr(error))
+
+
+def _first_of(error: BaseException) -> BaseException:
+    """The first exception in a group, such as a ``TaskGroup`` raises; else the error itself."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error
+
+
+def _text_of(error: BaseException) -> str:
+    first = _first_of(error)
+    named = [each for each in (first, first.__cause__) if each is not None]
+    return ", caused by ".join("".join(traceback.format_exception_only(it)).strip() for it in named)
 
 
 def _place_of(error: BaseException) -> str:

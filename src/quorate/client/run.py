@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from quorate.client.address import Duration, milliseconds
 from quorate.client.core.contender import ContenderCore
@@ -138,7 +138,7 @@ class RunInfo:
     cause: str
     started: datetime
     ended: datetime | None
-    outcome: str
+    outcome: Literal["ok", "failed", "interrupted", "running"]
     error: str
     where: str
     by: str
@@ -153,7 +153,7 @@ def info_of(entry: Entry) -> RunInfo:
         run.cause,
         _date(run.started_ms),
         None if run.ended_ms is None else _date(run.ended_ms),
-        run.outcome,
+        cast("Any", run.outcome),
         error.text if error else "",
         error.where if error else "",
         run.by,

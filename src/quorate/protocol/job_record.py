@@ -154,13 +154,18 @@ def with_run(record: JobRecord, run: Occurrence) -> JobRecord:
     recent = past[: RECENT_RUNS - 1]
     older = [each for each in past[RECENT_RUNS - 1 :] if each.error is not None]
     if len(older) > OLDER_FAILURES:
-        texts = [each.error.text if each.error else "" for each in older]
-        repeated = [at for at, text in enumerate(texts) if text in texts[:at]]
+        kinds = [_kind_of(each.error) for each in older if each.error]
+        repeated = [at for at, kind in enumerate(kinds) if kind in kinds[:at]]
         del older[repeated[-1] if repeated else -1]
     history = recent + older
     while len(_json(tuple(history))) > _HISTORY_BYTES_MAX:
         history.pop()
     return record._replace(last=run, history=tuple(history), retry_ms=None)
+
+
+def _kind_of(error: Failure) -> tuple[str, str]:
+    """The exception's class and place; its message may have an id or a date."""
+    return re.sub("[0-9]+", "", error.text.partition(": ")[0]), error.where
 
 
 def mark(unique: int, process: int) -> int:

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import closing
 from datetime import timedelta
 from functools import partial
 from itertools import count
@@ -311,3 +312,14 @@ def test_under_gevent_coroutines_run_together_and_a_limit_ends_a_greenlet(server
     command = [sys.executable, "-c", UNDER_GEVENT, server.hosts, path]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=True)
     assert done.stdout == "ok \nok \nfailed the run exceeded timeout_ms=100\n"
+
+
+def test_a_time_limit_ends_the_wait_for_a_lock(server, client, path):
+    """The job's client opens at its first use, and the request follows at once."""
+    own = quorate.connect_sync(server.hosts)
+    job = own.job(path, lambda _: own.lock(f"{path}-l").acquire(), cron="@yearly", timeout_ms=50)
+    with closing(own), client.lock(f"{path}-l"):
+        with job:
+            job.run_now()
+            wait_until(lambda: any(run.ended for run in job.history()), PATIENCE, "the run's end")
+        wait_until(lambda: len(client.children(f"{path}-l")) == 1, PATIENCE, "one contender")

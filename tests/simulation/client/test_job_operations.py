@@ -293,6 +293,25 @@ async def test_a_request_after_a_restore_outlasts_the_one_in_the_backup(cluster,
         await until(lambda: len(work.runs) == 3)
 
 
+@in_virtual_time()
+async def test_the_history_names_the_error_in_a_group_and_its_cause(client):
+    """A group's own message says only how many there are."""
+
+    async def send():
+        raise ValueError("no address") from KeyError("ann")
+
+    async def work(_run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(send())
+
+    async with client.job(PATH, work, every_ms=DAY) as job:
+        await job.run_now()
+        await asyncio.sleep(1)
+    (run,) = await job.history()
+    assert run.error == "ValueError: no address, caused by KeyError: 'ann'"
+    assert run.where.endswith(" in send")
+
+
 # ---- the spread over processes -------------------------------------------------------------------
 
 

@@ -32,6 +32,15 @@ def _during_a_claim(fault: str) -> str:
 _FEEDS = "workload feeds; nodes 1; duration 3s; 1 0s settings operator; "
 _CHILDREN = " ".join(f"put:/f/a/x{n}" for n in range(20))
 
+
+_PAUSED_CLAIMS = (  # each pause comes a little later after its request, so one meets the claim
+    "workload operated-jobs; duration 26s; 1 0s job every=9s; 1 1s lag for=25s by=100ms; "
+    + "; ".join(
+        f"1 {2_000 + 3_000 * n}ms request; 1 {2_400 + 3_100 * n}ms suspend for=700ms"
+        for n in range(8)
+    )
+)
+
 SCRIPTS = {
     # actors
     "saves-without-the-hold": (
@@ -101,6 +110,8 @@ SCRIPTS = {
     "runs-although-its-hold-is-over": _during_a_claim("pause for=1.2s"),
     "runs-after-closing": _during_a_claim("leave for=1s"),
     "keeps-an-unused-claim": _during_a_claim("leave for=1s"),
+    "overlooks-a-late-pause": _PAUSED_CLAIMS,
+    "gives-back-no-request": _PAUSED_CLAIMS,
     "hands-over-a-long-run": (
         f"{_JOBS}duration 9s; 1 0s job every=1s work=16s; 2 0.9s job every=1s; 1 2s deafen for=1.5s"
     ),

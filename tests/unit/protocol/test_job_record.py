@@ -72,14 +72,18 @@ def after_runs(texts, by=""):
     for due_ms, text in enumerate(texts):
         run = Occurrence(due_ms, due_ms, by, outcome=job_record.FAILED if text else job_record.OK)
         record = job_record.with_run(record, run)
-        record = record._replace(error=Failure(due_ms, text, text) if text else record.error)
+        record = record._replace(
+            error=Failure(due_ms, text, text.partition(":")[0]) if text else record.error
+        )
     return record
 
 
 def test_the_history_keeps_a_failure_through_later_runs() -> None:
     """Neither many successes nor many repeats of another error displace it."""
-    record = after_runs(["Tuesday", *[""] * 50, *["Wednesday"] * 50, *[""] * 12])
-    texts = [entry.error and entry.error.text for entry in job_record.history_of(record)]
+    record = after_runs(
+        ["Tuesday", *[""] * 50, *[f"Wednesday: {n}" for n in range(50)], *[""] * 12]
+    )
+    texts = [entry.error and entry.error.where for entry in job_record.history_of(record)]
     assert texts == [*[None] * 10, *["Wednesday"] * 19, "Tuesday"]
     assert decode(encode(record)) == record
 

@@ -68,8 +68,11 @@ def _parse(words: tuple[str, ...]) -> tuple[str, str]:
         if len(words) != 2:
             raise click.UsageError(f"give the path of one job: quorate jobs {words[0]} PATH")
         return words[0], words[1]
-    if len(words) > 1:
-        raise click.UsageError(f"give one PATH, or one of {', '.join(_ACTIONS)} and a PATH")
+    if words[1:] or (words and words[0].isalpha()):
+        raise click.UsageError(
+            f"give a PATH, which must begin with a slash, or one of {', '.join(_ACTIONS)} "
+            f"and a PATH; without both, all jobs are listed"
+        )
     return "", words[0] if words else "/"
 
 

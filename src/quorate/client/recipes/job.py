@@ -66,7 +66,7 @@ class Job:
         encode_path(path, root)
         self.path = path
         self._engine, self._work, self._note = engine, work, note
-        self._orders = partial(JobOrders, client, engine, path)
+        self._new_orders = partial(JobOrders, client, engine, path)
         self._worker: JobWorker | None = None
         if schedule is not None:
             check_work(work)
@@ -92,7 +92,7 @@ class Job:
             NoNode: there is no such job.
             Refused: it is paused, or no process has it open that could serve the request.
         """
-        await self._orders(timeout_ms).run_now()
+        await (await self._orders(timeout_ms)).run_now()
 
     async def pause(self, *, timeout_ms: Duration | None = None) -> bool:
         """Let no process start a run until ``resume``; return False if it was paused already.
@@ -103,7 +103,7 @@ class Job:
             NoNode: there is no such job.
             Refused: a process of an earlier release has it open.
         """
-        return await self._orders(timeout_ms).pause()
+        return await (await self._orders(timeout_ms)).pause()
 
     async def resume(self, *, timeout_ms: Duration | None = None) -> bool:
         """End a pause; return False if there was none. ``missed`` says what is made up for.
@@ -111,7 +111,7 @@ class Job:
         Raises:
             NoNode: there is no such job.
         """
-        return await self._orders(timeout_ms).resume()
+        return await (await self._orders(timeout_ms)).resume()
 
     async def history(self, *, timeout_ms: Duration | None = None) -> list[RunInfo]:
         """The last 10 runs and up to 20 earlier failures, the newest first.
@@ -119,7 +119,16 @@ class Job:
         Raises:
             NoNode: there is no such job.
         """
-        return await self._orders(timeout_ms).history()
+        return await (await self._orders(timeout_ms)).history()
+
+    async def _orders(self, timeout_ms: Duration | None) -> JobOrders:
+        """``open`` does not wait for a client that is still connecting, so its job may be new."""
+        engine, orders = self._engine, self._new_orders(timeout_ms)
+        own = _WORKERS.get((engine, self.path))
+        if own and not (own.is_inherited or own.job.wants_out or own.job.stage is Stage.OUT):
+            due_ms = engine.due(ANSWER_MS if timeout_ms is None else timeout_ms)
+            await engine.until(own.job, partial(_is_decided, own.job), due_ms)
+        return orders
 
     async def open(self) -> Self:
         """Become a candidate to run the job. ``async with`` does this, and closes at the end.

@@ -24,6 +24,7 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 from quorate.client.errors import ClientClosed
 from quorate.client.log import work_logger
+from quorate.client.pairing import JOB_CONTENDER
 
 T = TypeVar("T")
 Call: TypeAlias = Callable[[], object]
@@ -72,7 +73,11 @@ class Outcome(Generic[T]):
 
     def result(self) -> T:
         """Block until completion; return the result or raise the exception. Call it only once."""
-        self._gate.acquire()
+        if JOB_CONTENDER.get() is None:
+            self._gate.acquire()
+        else:  # Python raises the exception of a job's time limit only between waits
+            while not self._gate.acquire(timeout=0.1):
+                pass
         if self._error is not None:
             raise self._error
         return self._value

@@ -96,9 +96,9 @@ def resigns_during_a_run(original: Any, self: JobCore) -> None:
 
 
 @GROUP.mutant(JobCore, "_write", _JOBS)
-def closes_without_recording_the_end(original: Any, self: JobCore, *arguments: Any) -> Steps[bool]:
+def closes_without_recording_the_end(original: Any, self: JobCore, *arguments: Any) -> Steps[Any]:
     """A job that is being closed still records how its last run ended."""
-    return self.wants_out or bool((yield from original(self, *arguments)))
+    return self.parent if self.wants_out else (yield from original(self, *arguments))
 
 
 @GROUP.mutant(JobCore, "_may_still_run", _JOBS)

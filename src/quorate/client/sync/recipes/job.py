@@ -67,7 +67,7 @@ class Job:
         encode_path(path, root)
         self.path = path
         self._engine, self._work, self._note = engine, work, note
-        self._orders = partial(JobOrders, client, engine, path)
+        self._new_orders = partial(JobOrders, client, engine, path)
         self._worker: JobWorker | None = None
         if schedule is not None:
             check_work(work)
@@ -93,7 +93,7 @@ class Job:
             NoNode: there is no such job.
             Refused: it is paused, or no process has it open that could serve the request.
         """
-        self._orders(timeout_ms).run_now()
+        (self._orders(timeout_ms)).run_now()
 
     def pause(self, *, timeout_ms: Duration | None = None) -> bool:
         """Let no process start a run until ``resume``; return False if it was paused already.
@@ -104,7 +104,7 @@ class Job:
             NoNode: there is no such job.
             Refused: a process of an earlier release has it open.
         """
-        return self._orders(timeout_ms).pause()
+        return (self._orders(timeout_ms)).pause()
 
     def resume(self, *, timeout_ms: Duration | None = None) -> bool:
         """End a pause; return False if there was none. ``missed`` says what is made up for.
@@ -112,7 +112,7 @@ class Job:
         Raises:
             NoNode: there is no such job.
         """
-        return self._orders(timeout_ms).resume()
+        return (self._orders(timeout_ms)).resume()
 
     def history(self, *, timeout_ms: Duration | None = None) -> list[RunInfo]:
         """The last 10 runs and up to 20 earlier failures, the newest first.
@@ -120,7 +120,16 @@ class Job:
         Raises:
             NoNode: there is no such job.
         """
-        return self._orders(timeout_ms).history()
+        return (self._orders(timeout_ms)).history()
+
+    def _orders(self, timeout_ms: Duration | None) -> JobOrders:
+        """``open`` does not wait for a client that is still connecting, so its job may be new."""
+        engine, orders = self._engine, self._new_orders(timeout_ms)
+        own = _WORKERS.get((engine, self.path))
+        if own and not (own.is_inherited or own.job.wants_out or own.job.stage is Stage.OUT):
+            due_ms = engine.due(ANSWER_MS if timeout_ms is None else timeout_ms)
+            engine.until(own.job, partial(_is_decided, own.job), due_ms)
+        return orders
 
     def open(self) -> Self:
         """Become a candidate to run the job. ``with`` does this, and closes at the end.
