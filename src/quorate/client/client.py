@@ -141,7 +141,9 @@ class Client:
 
     async def __aenter__(self) -> Self:
         statement = entering(self)
-        if not (self._was_opened and self._engine.is_open):
+        if self._was_opened and self._engine.is_open:
+            self._engine.check_caller()  # or the end of a refused block would close the client
+        else:
             await self.open()
         statement.on_end(self._engine.posting(lambda driver: driver.begin_closing()))
         return self

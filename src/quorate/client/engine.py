@@ -162,6 +162,10 @@ class Engine(Driver):
             await asyncio.wait([work], timeout=(contender.work_due_ms - self.now_ms()) / 1000)
         await self.refute(contender, None)
 
+    def check_caller(self) -> None:
+        """Raise ``UsageError`` unless the caller is on the client's event loop."""
+        self._callers_loop()
+
     def _callers_loop(self) -> Loop:
         loop = self._loop or self._resume()
         if self.is_forked:
@@ -174,7 +178,8 @@ class Engine(Driver):
                 )
             raise UsageError(
                 "this client belongs to the event loop that opened it; open one client per loop, "
-                "or use quorate.connect_sync, which works in every thread"
+                "or use quorate.connect_sync, which works in every thread. In a test, open one "
+                "TestClient at a time"
             )
         return loop
 

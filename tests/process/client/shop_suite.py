@@ -2,6 +2,7 @@
 
 import asyncio
 import atexit
+import gc
 import os
 import subprocess
 import sys
@@ -91,10 +92,13 @@ def test_each_test_has_its_node_whatever_the_order_of_fixtures(
 
 
 def test_a_second_test_client_runs_the_lifespan_again(quorate_server):
-    """The job and the worker run again; without the lifespan, the error says what is missing."""
+    """The job and the worker run again; one that is opened meanwhile, or not at all, is refused."""
     for number in (1, 2):
         ran.clear()
         with TestClient(app) as web:
+            with pytest.raises(quorate.UsageError, match="one TestClient at a"), TestClient(app):
+                pass
+            gc.collect()
             assert web.post("/").json() == [number, number]
             assert ran.wait(30)
         with pytest.raises(quorate.ClientClosed, match="with TestClient"):

@@ -139,7 +139,9 @@ class Client:
 
     def __enter__(self) -> Self:
         statement = entering(self)
-        if not (self._was_opened and self._engine.is_open):
+        if self._was_opened and self._engine.is_open:
+            self._engine.check_caller()  # or the end of a refused block would close the client
+        else:
             self.open()
         statement.on_end(self._engine.posting(lambda driver: driver.begin_closing()))
         return self

@@ -108,6 +108,9 @@ class Engine(Environment):
             return False
         return opening.driver.front.state is not State.CLOSED
 
+    def check_caller(self) -> None:
+        """Every thread may use it."""
+
     def wall_ms(self) -> int:
         return self._opening.driver.wall_ms()
 
