@@ -42,6 +42,8 @@ _NOTE = "quorate_cluster"
 _SERVER: pytest.StashKey[QuorateServer] = pytest.StashKey()
 _GUARD: pytest.StashKey[ExitStack] = pytest.StashKey()
 """Holds ``following.expected``, from a test with ``quorate_server`` to the next one without it."""
+_GIVE_SERVERS: pytest.StashKey[set[object]] = pytest.StashKey()
+"""The user's own fixtures of that name whose latest value was a ``QuorateServer``."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -78,6 +80,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Declare the ``quorate_server`` marker."""
+    config.stash[_GIVE_SERVERS] = set()
     config.addinivalue_line(
         "markers", "quorate_server(**settings): node settings for the quorate_server fixture"
     )
@@ -87,18 +90,19 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     """Start a test's node before its other fixtures, which may open the application's client."""
     names: list[str] = getattr(item, "fixturenames", [])
-    if not _has_server(item):
+    if _has_server(item):
+        _begin_guard(item.config)
+    else:
         _end_guard(item.config)
+    if "quorate_server" not in names:
         yield
         return
-    from quorate.testing.following import expected  # noqa: PLC0415 - lazy, see the module head
+    from quorate.testing.following import restoring  # noqa: PLC0415 - lazy, see the module head
 
-    if item.get_closest_marker("quorate_server") is None:  # settings may name what fixtures make
+    # Settings may name what fixtures make.
+    if _users_fixture(item) is None and item.get_closest_marker("quorate_server") is None:
         names.sort(key=lambda name: name != "quorate_server")
-    if _GUARD not in item.config.stash:
-        item.config.stash[_GUARD] = ExitStack()
-        item.config.stash[_GUARD].enter_context(expected())
-    with expected():
+    with restoring():
         yield
 
 
@@ -123,7 +127,33 @@ def pytest_unconfigure(config: pytest.Config) -> None:
 
 
 def _has_server(item: pytest.Item) -> bool:
-    return "quorate_server" in getattr(item, "fixturenames", [])
+    """Whether the test is known to get a ``QuorateServer``; a user's fixture may give anything."""
+    if "quorate_server" not in getattr(item, "fixturenames", []):
+        return False
+    return (own := _users_fixture(item)) is None or own in item.config.stash[_GIVE_SERVERS]
+
+
+def _users_fixture(item: pytest.Item) -> object:
+    """The user's definition of ``quorate_server`` that hides this plugin's from a test, or None."""
+    found = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
+    for each in reversed(found.get("quorate_server", ())):
+        if "quorate_server" not in each.argnames:
+            return each if _is_users(each) else None
+    return None
+
+
+def _is_users(fixturedef: pytest.FixtureDef[Any]) -> bool:
+    is_named = fixturedef.argname == "quorate_server"
+    passes_on = "quorate_server" in fixturedef.argnames
+    return is_named and not passes_on and fixturedef.func.__module__ != __name__
+
+
+def _begin_guard(config: pytest.Config) -> None:
+    from quorate.testing.following import expected  # noqa: PLC0415 - lazy, see the module head
+
+    if _GUARD not in config.stash:
+        config.stash[_GUARD] = ExitStack()
+        config.stash[_GUARD].enter_context(expected())
 
 
 def _end_guard(config: pytest.Config) -> None:
@@ -140,12 +170,17 @@ def _suspend_guard(config: pytest.Config, stack: ExitStack) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
+) -> Generator[None, Any, None]:
     """Let clients follow ``quorate_server``, also if the user defines it with a wider scope.
 
     A fixture that could reach the real cluster can clean up there, whichever test is its last.
     """
-    is_outside = request.scope != "function" and _GUARD not in request.config.stash
+    if is_users := _is_users(fixturedef):  # it may read the variables, and use any cluster
+        request.config.stash[_GIVE_SERVERS].discard(fixturedef)
+        _end_guard(request.config)
+    is_outside = is_users or (request.scope != "function" and _GUARD not in request.config.stash)
     if is_outside:
         request.addfinalizer((teardown := ExitStack()).close)
     outcome = yield
@@ -158,6 +193,8 @@ def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any,
             stack = ExitStack()
             request.addfinalizer(stack.close)
             stack.enter_context(following.followed(server))
+            request.config.stash[_GIVE_SERVERS].add(fixturedef)
+            _begin_guard(request.config)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -195,12 +232,14 @@ def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
 
 
 @pytest.fixture
-def quorate_actors(quorate_server: QuorateServer) -> QuorateActors:
+def quorate_actors(quorate_server: QuorateServer) -> Iterator[QuorateActors]:
     """Workers on a real node; call it with the classes, and enter the result with async with."""
     from quorate.testing.actors import QuorateActors  # noqa: PLC0415 - lazy, see the module head
     from quorate.testing.following import address_of  # noqa: PLC0415
 
-    return QuorateActors(address_of(quorate_server))
+    made = QuorateActors(address_of(quorate_server))
+    with closing(made._calendar):  # noqa: SLF001
+        yield made
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Self, cast
+from weakref import WeakSet
 
 from quorate.actors.core import registration
 from quorate.actors.core.peer import Peer
@@ -39,6 +40,9 @@ JOIN_MS: Final = 5_000
 """With ``wait=False``, opening waits ``CONNECT_MS`` for a node, and then this long to join."""
 SPREAD_MS: Final = 2_000
 """After this long, a worker starts while the spread of its classes goes on."""
+
+WORKERS: Final[WeakSet[Worker]] = WeakSet()
+"""Those that were opened; ``testing/workers.py`` looks here for the workers of a test."""
 
 
 def worker(
@@ -154,6 +158,7 @@ class Worker:
         settings = self._settings._replace(address=self.address)
         core = self.core = WorkerCore(host.caller, self._kinds, settings, self._on_change)
         host.on_closed.append(core.fail)
+        WORKERS.add(self)
         logger.addFilter(print_if_unhandled)
         engine, waits = self._engine, self._engine._waits  # noqa: SLF001
         try:

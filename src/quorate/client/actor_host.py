@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeVar, cast
+from weakref import WeakSet
 
 from quorate.client.address import parse_hosts
 from quorate.client.core.actors import receipts
@@ -32,6 +33,10 @@ T = TypeVar("T")
 logger: Final = logging.getLogger("quorate.actors")
 """Without a handler, so that Python prints its warnings by default."""
 
+HOSTS: Final[WeakSet[DriverHost]] = WeakSet()
+ON_OPEN: Final[list[Callable[[DriverHost], None]]] = []
+"""Through these two, ``testing/workers.py`` finds the clients of a test."""
+
 
 class DriverHost:
     """Performs I/O for the pure code of actors, on a client's driver. A client has at most one.
@@ -47,13 +52,17 @@ class DriverHost:
         self.root, self.ahead_ms, self.held_ms, self.partitions = root, 0, 0, PARTITIONS
         self.on_closed: list[Callable[[Exception], None]] = []
         self.now_ms, self.unique = driver.now_ms, driver.random.randbytes
-        self._driver, self._loop = driver, driver.loop
+        self._driver, self.loop = driver, driver.loop
         self.cluster_date = ClusterDate(SKEW_MAX_MS)
         self.caller = Caller(self)
         self._timed_runs: dict[Callable[[object], None], None] = {}
         self._states = driver.listen()
         self._states.waiter = Callback(self._on_state)
         self._on_state(None)
+        self.endpoints = frozenset(driver.settings.endpoints)
+        HOSTS.add(self)
+        for call in ON_OPEN:
+            call(self)
 
     def _on_state(self, _: object) -> None:
         self._states.items.clear()
@@ -65,7 +74,7 @@ class DriverHost:
     def on_refusal(self, error: Exception) -> None:
         """End the calls and steps that wait for the nodes, which refuse the client for now."""
         if self._driver.front.state is not State.CONNECTED:
-            self._loop.call_soon(partial(self.caller.refuse, error))
+            self.loop.call_soon(partial(self.caller.refuse, error))
             for end in self._timed_runs:
                 end(error)
 
@@ -83,8 +92,8 @@ class DriverHost:
     def later(self, delay_ms: int, call: Callable[[], object]) -> Stop:
         """Schedule ``call``; return a function that cancels it, unless the delay was 0."""
         if delay_ms > 0:
-            return self._loop.call_later(delay_ms / 1000, call).cancel
-        self._loop.call_soon(call)
+            return self.loop.call_later(delay_ms / 1000, call).cancel
+        self.loop.call_soon(call)
         return do_nothing
 
     def has_extensions(self) -> bool:
@@ -102,7 +111,7 @@ class DriverHost:
 
     def leave(self, participant: Participant) -> None:
         """Make a participant release or stop waiting; deferred, to keep out of a running turn."""
-        self._loop.call_soon(partial(self._driver.abandon, participant))
+        self.loop.call_soon(partial(self._driver.abandon, participant))
 
     def watch(self, inbox: WatchInbox, path: str, wake: Callable[[], None]) -> Request[None]:
         """Have ``wake`` called when ``inbox`` gets events; return the watch's request, unsent."""
@@ -126,7 +135,7 @@ class DriverHost:
 
     async def run(self, steps: Steps[T], due_ms: int | None, what: str) -> T:
         """Run a generator of I/O steps to its result; abandon it on timeout or cancellation."""
-        future, driver = self._loop.create_future(), self._driver
+        future, driver = self.loop.create_future(), self._driver
 
         def end(outcome: object) -> None:
             if not future.done():

@@ -48,7 +48,7 @@ def new_engine(
     engine = make(settings, context)
     if hosts is None:
         arguments["tls"] = False
-        follower.attach(engine, root)
+        follower.attach(engine, root, settings)
     return engine, root
 
 

@@ -59,6 +59,9 @@ EXPECTED: Final[list[None]] = []
 """While it has an item, followers open only on a stand-in."""
 _FOLLOWERS: Final[weakref.WeakKeyDictionary[Following, str]] = weakref.WeakKeyDictionary()
 """The engines that follow, with their chroots."""
+_OWN_NODES: Final[weakref.WeakKeyDictionary[Following, object]] = weakref.WeakKeyDictionary()
+"""The endpoints of those that were not made for a stand-in. One that has a stand-in's address
+anyway, as in the fixture that has started the node, is left alone."""
 
 
 def masked(servers: str | None) -> str:
@@ -83,19 +86,21 @@ def standing_in(stand_in: StandIn) -> Iterator[None]:
     """Send the followers to a node. Their sessions end when the block begins and when it ends."""
     _STAND_INS.append(stand_in)
     try:
-        _start_over()
+        _start_over(stand_in)
         yield
     finally:
         try:
-            _start_over()
+            _start_over(stand_in)
         finally:
             _STAND_INS.remove(stand_in)
-        _start_over()  # another thread may have begun again meanwhile
+        _start_over(stand_in)  # another thread may have begun again meanwhile
 
 
-def _start_over() -> None:
+def _start_over(stand_in: StandIn) -> None:
+    endpoints = parse_hosts(stand_in.hosts)[0]
     for engine in list(_FOLLOWERS):
-        engine.start_over()
+        if _OWN_NODES.get(engine) != endpoints:
+            engine.start_over()
 
 
 class Follower:
@@ -111,10 +116,12 @@ class Follower:
         self._made_under = _STAND_INS[-1:] if has_variable else []
         self._has_followed = False
 
-    def attach(self, engine: Following, root: str) -> None:
+    def attach(self, engine: Following, root: str, settings: SessionSettings) -> None:
         """Make the client's engine follow."""
         vars(engine)["target"] = self._target
         _FOLLOWERS[engine] = root
+        if not self._made_under:
+            _OWN_NODES[engine] = settings.endpoints
 
     def _target(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
         if not (present := _STAND_INS[-1:]):
@@ -122,9 +129,12 @@ class Follower:
                 raise UsageError(NO_NODE)
             return settings, tls
         stand_in = present[0]
+        is_there = settings.endpoints == parse_hosts(stand_in.hosts)[0]
+        if is_there and not self._made_under:
+            return settings, tls  # as for ``_OWN_NODES``
         if present != self._made_under:
             settings = self._read(stand_in.hosts)
-        elif settings.endpoints != parse_hosts(stand_in.hosts)[0]:
+        elif not is_there:
             return settings, tls  # the test has set the variable itself
         self._has_followed = True
         if settings.sasl is not None and not stand_in.has_users:  # ``CREATOR_ACL`` needs a user

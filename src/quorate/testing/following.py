@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Final
 
 from quorate.client import stand_ins, sync
@@ -26,11 +27,30 @@ def address_of(server: QuorateServer) -> str:
 @contextmanager
 def followed(server: QuorateServer) -> Iterator[None]:
     """Send the clients without ``hosts`` to a server, also those of processes that start now."""
-    root = ""
+    if id(server) in _ADDRESSES:  # a user's fixture passes the plugin's on
+        yield
+        return
+    root, is_named = "", False
     with suppress(UsageError):  # it is not used
-        root = read_hosts(stand_ins.unmasked(os.environ.get(SERVERS_VARIABLE)) or "").root
+        given = read_hosts(stand_ins.unmasked(os.environ.get(SERVERS_VARIABLE)) or "")
+        root, is_named = given.root, given.endpoints == read_hosts(server.hosts).endpoints
     _create(server, (stand_ins.chroots() | {root}) - {""})
     address = _ADDRESSES[id(server)] = server.hosts + root
+    # A user's fixture that has set the variables for its node also restores them.
+    restore = partial(expect, 0) if is_named else _set_variables(address)
+    expect(0)
+    has_users = "sasl_users" in server._settings  # noqa: SLF001
+    try:
+        with stand_ins.standing_in(stand_ins.StandIn(server.hosts, has_users)):
+            yield
+    finally:
+        del _ADDRESSES[id(server)]
+        restore()
+        _RESTORED[:] = [restore]
+
+
+def _set_variables(address: str) -> Callable[[], None]:
+    """Return what restores them."""
     servers, os.environ[SERVERS_VARIABLE] = os.environ.get(SERVERS_VARIABLE), address
     names = (AUTH_VARIABLE, *TLS_VARIABLES)
     saved = {name: os.environ.pop(name) for name in names if name in os.environ}
@@ -41,26 +61,28 @@ def followed(server: QuorateServer) -> Iterator[None]:
         for name, text in saved.items():
             os.environ.setdefault(name, text)
 
-    has_users = "sasl_users" in server._settings  # noqa: SLF001
+    return restore
+
+
+@contextmanager
+def restoring() -> Iterator[None]:
+    """Enclose a test: an earlier ``monkeypatch`` is undone after the server, to its values."""
+    _RESTORED.clear()
     try:
-        with stand_ins.standing_in(stand_ins.StandIn(server.hosts, has_users)):
-            yield
+        yield
     finally:
-        _ADDRESSES.pop(id(server), None)
-        restore()
-        _RESTORED[:] = [restore]
+        while _RESTORED:
+            _RESTORED.pop()()
+        expect(0)
 
 
 @contextmanager
 def expected() -> Iterator[None]:
     """Keep clients without ``hosts`` from their own cluster, also those of new processes."""
-    _RESTORED.clear()
     expect(1)
     try:
         yield
     finally:
-        while _RESTORED:  # an earlier ``monkeypatch`` is undone later, to the server's values
-            _RESTORED.pop()()
         expect(-1)
 
 

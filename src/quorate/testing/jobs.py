@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from quorate.client import job_work
-from quorate.client.address import parse_hosts
 from quorate.client.core.participant import Stage
+from quorate.client.hosts import read_hosts
 from quorate.client.job_work import Worker
 
 
@@ -15,7 +15,7 @@ class DatedJobs:
     """The jobs of all clients of one node, whichever thread or event loop they run on."""
 
     def __init__(self, hosts: str, date_ms: Callable[[], int]) -> None:
-        self._endpoints, self._date_ms = set(parse_hosts(hosts)[0]), date_ms
+        self._endpoints, self._date_ms = set(read_hosts(hosts).endpoints), date_ms
         self._workers: list[Worker] = []
 
     @contextmanager

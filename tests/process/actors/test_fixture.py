@@ -2,9 +2,11 @@
 
 import asyncio
 from collections import Counter
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 import pytest
+from anyio.from_thread import start_blocking_portal
 
 import quorate
 from quorate.errors import UsageError
@@ -226,3 +228,51 @@ def test_jobs_follow_the_date(quorate_actors, caplog):
     with quorate.connect_sync(quorate_actors._hosts) as client:
         asyncio.run(scenario(client))
     assert "clock" not in caplog.text
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("classes", [[], [Diary]])
+async def test_the_applications_worker_in_another_thread_follows_the_date(quorate_actors, classes):
+    """As under a ``TestClient``, alone or beside the fixture's; its keys end, its failures show."""
+    client = quorate.connect(quorate_actors._hosts)
+
+    @asynccontextmanager
+    async def lifespan():
+        async with client, quorate.worker(client, [Diary]):
+            yield
+
+    async with quorate_actors(classes) as actors:
+        with start_blocking_portal() as portal, portal.wrap_async_context_manager(lifespan()):
+            keyed = actors.client.actor("a", Diary, idempotency_key="k")
+            await keyed.note("keyed")
+            for key in "abcdef":
+                await actors.client.actor(key, Diary).begin(DAY_MS)
+                late = actors.client.actor(key, Diary, delay_ms=2 * DAY_MS)
+                await actors.client.send(late.note, "late")
+            await actors.advance(3 * DAY_MS)
+            await keyed.note("keyed")
+            assert dict(RUNS) == {"tick": 18, "late": 6, "keyed": 2} | dict.fromkeys("abcdef", 3)
+            RUNS["outage"] = 1
+            with pytest.raises(AssertionError, match="mail server is down"):
+                await actors.advance(2 * DAY_MS)
+
+
+@pytest.mark.anyio
+async def test_every_client_on_the_node_counts_delays_from_the_date(quorate_actors):
+    """Whether it has used actors before the block or not; it gets the real date back at the end."""
+
+    def send(client, delay_ms):
+        client.actor("a", Diary, delay_ms=delay_ms).send(Diary.note, "sent")
+
+    hosts = quorate_actors._hosts
+    with quorate.connect_sync(hosts) as early, quorate.connect_sync(hosts) as late:
+        send(early, 0)
+        async with quorate_actors([Diary]) as actors:
+            await actors.advance(10 * DAY_MS)
+            send(early, 2 * DAY_MS)
+            send(late, 2 * DAY_MS)
+            for count in (1, 3):
+                await actors.advance(DAY_MS)
+                assert RUNS["sent"] == count
+        quorate_actors._calendar.close()
+        assert early._engine._opening.driver.actors.ahead_ms == 0

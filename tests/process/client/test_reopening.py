@@ -163,3 +163,8 @@ def test_nor_does_what_they_leave_behind(tmp_path):
     """If all tests have the fixture, that holds until the process ends."""
     output = run_suite(tmp_path, "leaky_suite.py")
     assert "1 passed" in output and "at exit: refused, refused" in output
+
+
+def test_a_suite_with_its_own_fixture_of_that_name_works_as_released(tmp_path):
+    """Whatever its value and scope, it may set the variables and use clients without hosts."""
+    assert "5 passed" in run_suite(tmp_path, "own_fixture_suite.py")
