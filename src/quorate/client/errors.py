@@ -251,7 +251,8 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
         (
             "a quota would be exceeded, or the cluster's data_max, or 100,000 ephemerals of a "
             "session; delete data, or ask an operator for more room "
-            "(an operator can see the usage with quorate access show)"
+            "(an operator can see the usage with quorate access show; the idempotency keys of "
+            "actors count too, see quorate actors list)"
         ),
     ),
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),

@@ -50,7 +50,7 @@ async def test_a_refused_message_is_listed_retried_and_dropped(quorate_actors, r
         for amount in (5, 500):
             await actors.client.send(till.take, amount)
         await actors.settle()
-        assert (await run("list")).split()[-7:] == ["Till", "2", "64/64", "1", "0", "0", "2"]
+        assert (await run("list")).split()[-8:] == ["Till", "2", "64/64", *"10020"]
         first, second = (await run("failed", "Till", "--json"))["failed"]
         assert (first["key"], first["method"], first["arguments"]) == ("ann", "take", {"amount": 5})
         assert "Empty(5)" in first["reason"]
@@ -103,12 +103,21 @@ async def test_an_actor_is_called_listed_shown_and_deleted(quorate_actors, run):
             (quorate.Refused, r"raised Empty\(6\)", ["take", "6"]),
             (quorate.CallFailed, "no command 'ad'", ["ad"]),
             (quorate.CallFailed, "do not fit", ["add", "five"]),
+            (quorate.CallFailed, "`str`.*JSON's quotes", ["jam", "10115"]),
+            (UsageError, "sent as 19.9. For a Decimal", ["add", "19.90"]),
+            (UsageError, "sent as 1.1234567890123457", ["add", '{"a": [1.123456789012345678]}']),
+            (UsageError, "sent as inf", ["add", "amount=1e99999999999999999999"]),
             (UsageError, "already used", ["add", "6", "--idempotency-key", "k"]),
             (UsageError, "no option", ["jam", "--idempotency_key", "k"]),
             (UsageError, "not the name", [".delete"]),
         ]:
             with pytest.raises(error, match=text):
                 await run("call", "Till", "ann", *words)
+
+        for word in ("19.9", "-5.0", "1e3", "1.10.2", '"19.90"'):
+            with pytest.raises(quorate.Refused, match="OSError"):
+                await run("call", "Till", "ann", "jam", "why", word)
+        assert (await run("list", "--json"))["classes"][0]["idempotency_keys"] == 1
 
         assert await run("keys", "Till") == "ann\nb\\x1b[2J\\n\n"
         assert (await run("keys", "Till", "--prefix", "b", "--json"))["keys"] == [odd]

@@ -72,6 +72,10 @@ def meaning(fingerprint):
         (Any, Color.RED, 1),
         (Any, True, 1),
         (Any, Decimal(5), "5"),
+        (Decimal, Decimal("1.5"), Decimal(15)),
+        (Decimal, Decimal("1.5"), Decimal("-1.5")),
+        (Decimal, Decimal(10**40), Decimal(10**40 + 1)),
+        (Decimal, Decimal("NaN"), Decimal(0)),
         (Any, date(2027, 1, 1), "2027-01-01"),
         (Any, Counter(a=1), Counter(a=2)),
         (Any, 2**60, 2**60 + 1),
@@ -95,6 +99,9 @@ def test_the_form_of_an_argument_makes_no_other_request():
     assert are_same(request(number, 5), request(number, 5.0))
     assert are_same(request(number), request(number, 2))
     assert not are_same(request(number), request(number, 5))
+    price = method_for(Decimal)
+    for one, other in (("1.5", "1.50"), ("100", "1E+2"), ("0", "-0.00")):
+        assert are_same(request(price, Decimal(one)), request(price, Decimal(other)))
     typed = fingerprint_of(b"pay " + codec.encode([{"cents": 5}]), credit, is_message=False)
     assert are_same(typed, request(credit, Credit(5)))
 

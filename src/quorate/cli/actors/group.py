@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import datetime
+from decimal import Decimal
 from typing import Any, Final
 
 import click
@@ -20,7 +23,7 @@ from quorate.cli.shell.objects import encode_arguments
 from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import connect
 from quorate.client.core.actors.store import copyable
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import CallFailed, QuorateError, UsageError
 from quorate.printable import printable
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import ROOT
@@ -28,6 +31,7 @@ from quorate.protocol.actor_layout import ROOT
 REQUEST_TIMEOUT_MS: Final = 10_000
 MESSAGES_MAX: Final = 100
 _ARGUMENTS_MAX: Final = 60
+_WANTS_TEXT: Final = re.compile(r"the arguments do not fit .*\bstr\b")
 
 _HELP: Final = """Show, call and delete actors, and retry or drop their failed work.
 
@@ -105,7 +109,16 @@ def _print_classes(answer: Answer) -> None:
     if not answer["classes"]:
         _say(f"there is no class of actors in {ROOT}; a chroot belongs into --servers")
         return
-    headings = ("class", "workers", "partitions held", "records", "waiting", "late", "failed")
+    headings = (
+        "class",
+        "workers",
+        "partitions held",
+        "records",
+        "waiting",
+        "late",
+        "failed",
+        "idempotency keys",
+    )
     rows = [
         [
             it["name"],
@@ -113,6 +126,7 @@ def _print_classes(answer: Answer) -> None:
             _alarming(f"{it['partitions'] - len(it['unheld'])}/{it['partitions']}", it["unheld"]),
             *(f"{it[name]:,}" for name in ("records", "waiting")),
             *(_alarming(f"{it[name]:,}", it[name]) for name in ("late", "failed")),
+            f"{it['idempotency_keys']:,}",
         ]
         for it in answer["classes"]
     ]
@@ -121,7 +135,7 @@ def _print_classes(answer: Answer) -> None:
 
 @_subcommand("list", _print_classes)
 async def _list(reader: Reader) -> Answer:
-    """Show each class: workers, records, waiting messages, late reminders and failed work."""
+    """Count each class's workers, records, messages, late reminders, failures, idempotency keys."""
     return {"classes": [await reader.status(*each) for each in (await reader.classes()).items()]}
 
 
@@ -240,6 +254,19 @@ def _print_result(answer: Answer) -> None:
         click.echo(text if text.isprintable() else json.dumps(answer["result"]))  # still JSON
 
 
+def _exact_float(text: str) -> float:
+    """Refuse a number that would lose digits: only the worker knows whether it is a ``Decimal``."""
+    number = float(text)
+    with suppress(ArithmeticError):  # an exponent that is too large even for a Decimal
+        given, sent = Decimal(text), Decimal(repr(number))
+        if given == sent and given.compare_total_mag(sent) >= 0:
+            return number
+    raise UsageError(
+        f"{text} would be sent as {number!r}. For a Decimal or a str, write it in JSON's quotes: "
+        f"'\"{text}\"'; for a float, write {number!r}"
+    )
+
+
 @_subcommand("call", _print_result, ignore_unknown_options=True)  # for negative numbers
 @click.argument("kind", metavar="CLASS")
 @click.argument("key")
@@ -253,16 +280,23 @@ async def _call(
     """Call a command or query, and print its result as JSON.
 
     A value is JSON, b:TEXT for bytes, or else text. Give all by position, or all by name.
+    Write a Decimal, or text that looks like a number, in JSON's quotes: '"19.90"'. Even a query
+    stores an actor for a new or mistyped KEY.
     """
     if not method.isidentifier():
         raise UsageError(f"{method!r} is not the name of a method")
     for word in words:  # a misspelt --idempotency-key must not become an argument
         if word.startswith("--"):
             raise UsageError(f"there is no option {word}; as a value, write it in JSON's quotes")
-    asked = method.encode() + b" " + encode_arguments(words)
+    asked = method.encode() + b" " + encode_arguments(words, _exact_float)
     if len(asked) > records.ASKED_BYTES_MAX:
         raise UsageError(f"the arguments have more than {records.ASKED_BYTES_MAX:,} bytes")
-    result = await changes.call(reader.client, await reader.find(kind, key), asked, **options)
+    try:
+        result = await changes.call(reader.client, await reader.find(kind, key), asked, **options)
+    except CallFailed as error:
+        if not _WANTS_TEXT.search(str(error)):
+            raise
+        raise CallFailed(f"{error}; to give text, write it in JSON's quotes: '\"10115\"'") from None
     return {"class": kind, "key": key, "result": result}
 
 

@@ -100,23 +100,25 @@ class Reader:
         return found if only is None else {only: found[only]}
 
     async def status(self, kind: str, partitions: int) -> dict[str, Any]:
-        """A class's ``ClassStatus``. Its workers include those that hold nothing."""
+        """A class's ``ClassStatus`` and receipts. Its workers include those that hold nothing."""
         status = ClassStatus(kind)
         for note in await self._notes(f"{ROOT}/{kind}/workers", MEMBER):
             if worker := layout.parse_worker(note):
                 status.workers[worker[0]] = 0
 
-        async def add(number: int) -> None:
+        async def add(number: int) -> int:
             status.add_partition(number, await self._holder(kind, number))
             folders = [folder_of(kind, number, each) for each in ("state", "inbox", "failed")]
             stats = await _each(self.client.exists, folders)
             status.add_folders(*(stat.num_children if stat else 0 for stat in stats))
             alarms = await self._children(folder_of(kind, number, "alarms"))
             status.add_alarms(alarms, _now_ms())
+            stat = await self.client.exists(folder_of(kind, number, layout.RECEIPTS))
+            return stat.num_children if stat else 0
 
-        await _each(add, range(partitions))
+        receipts = sum(await _each(add, range(partitions)))
         status.unheld.sort()
-        return asdict(status)
+        return asdict(status) | {"idempotency_keys": receipts}
 
     async def keys(self, kind: str, prefix: str, limit: int | None) -> dict[str, Any]:
         """The keys of the stored actors, sorted, and whether ``limit`` has left some out."""

@@ -7,7 +7,7 @@ import base64
 import json
 import re
 from collections import deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from datetime import datetime
 from itertools import chain, repeat
 from typing import Any
@@ -107,22 +107,24 @@ def _common(values: Collection[Any]) -> Any:
     return next(iter(values)) if len(set(map(type, values))) == 1 else None
 
 
-def _value(word: str) -> Any:
+def _value(word: str, fraction: Callable[[str], float]) -> Any:
     if word.startswith("b:"):
         return word[2:].encode(errors="surrogateescape")
     try:
-        return json.loads(word)
+        json.loads(word)  # before ``fraction`` judges the front of a text such as 1.10.2
     except ValueError:
         return word
+    return json.loads(word, parse_float=fraction)
 
 
-def encode_arguments(words: tuple[str, ...]) -> bytes:
-    """The arguments of a call, from words like ``5`` or ``count=5``."""
+def encode_arguments(words: tuple[str, ...], fraction: Callable[[str], float] = float) -> bytes:
+    """The arguments of a call, from words like ``5`` or ``count=5``; ``fraction`` reads ``1.5``."""
     named = [word.split("=", 1) for word in words if re.match(r"[^\W\d]\w*=", word)]
     if 0 < len(named) < len(words):
         raise UsageError("give all arguments by position, or all as NAME=VALUE")
+    values = {k: _value(v, fraction) for k, v in named} or [_value(it, fraction) for it in words]
     try:
-        return codec.encode({k: _value(v) for k, v in named} or list(map(_value, words)))
+        return codec.encode(values)
     except codec.UNFIT as error:
         raise UsageError(f"the arguments cannot be encoded: {error}") from None
 

@@ -1,13 +1,15 @@
 """A hash of what decoded arguments mean, which survives the edits that keep a call valid.
 
 It depends on the names of classes, fields and members, but not on the order of a dict or set, nor
-on the type of a whole number. What equals its default is left out, so a new field changes nothing.
+on the type of a whole number or the last zeros of a ``Decimal``. What equals its default is left
+out, so a new field changes nothing.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping
+from decimal import Decimal
 from enum import Enum, Flag
 from hashlib import blake2b
 from typing import Any
@@ -54,6 +56,12 @@ class Meaning:
 
     def _parts(self, value: Any) -> list[Any]:
         kind = type(value)
+        if kind is Decimal and value.is_finite():  # ``normalize`` would round
+            sign, digits, _ = value.as_tuple()
+            return [
+                "decimal",
+                *([sign, bytes(digits).rstrip(b"\0"), value.adjusted()] * bool(value)),
+            ]
         if kind in LEAVES or kind is bytearray:
             return ["leaf", kind.__name__, plain_atom(value, self._catalog)]
         if kind in self._catalog.by_class or (kind is not object and kind_of(kind) is not None):
