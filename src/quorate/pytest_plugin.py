@@ -109,7 +109,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session) -> None:
     """If some tests may use the real cluster, so may the hooks that clean up after them."""
-    if not all(map(_has_server, session.items)):
+    if not all(map(_has_server, getattr(session, "items", ()))):  # pytest 7 with xdist has none
         _end_guard(session.config)
 
 

@@ -23,6 +23,8 @@ GRACE_SECONDS: Final = 0.25
 _RETRY_SECONDS: Final = 0.005
 _LOCKING: Final = frozenset({"importlib", "logging", "queue", "threading"})
 """An exception between two instructions of these modules can leave a lock held for ever."""
+_WAITING: Final = frozenset({"wait", "join", "_wait_for_tstate_lock", "flush"})
+"""Their functions that clean up after an exception in the call in which they block."""
 
 
 class Cancellable:
@@ -52,6 +54,10 @@ class Cancellable:
             for _ in range(2):  # Python raises a pending exception at a loop's jump at the latest
                 pass
 
+    def forgo(self) -> None:
+        """Record that there will be no call, so that ``cancel`` does not wait for one."""
+        self._is_over = True
+
     def cancel(self) -> None:
         """Start a thread that raises in the call as soon as that is safe. Call this only once."""
         if self._is_over:
@@ -74,7 +80,7 @@ class Cancellable:
         if (frame := sys._current_frames().get(ident)) is None:  # noqa: SLF001 - it is documented
             return False
         before, self._seen = self._seen, (frame.f_code, frame.f_lasti)
-        is_waiting = frame.f_code is threading.Condition.wait.__code__ and before == self._seen
+        is_waiting = frame.f_code.co_name in _WAITING and before == self._seen
         if not is_waiting and str(frame.f_globals.get("__name__")).split(".")[0] in _LOCKING:
             return False
         return bool(ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, error))

@@ -153,7 +153,12 @@ class Worker(ABC):
             thread.start()
             self._thread = thread
         except RuntimeError as error:  # too many threads
+            self._forgo_call()
             self._end(run, error, self.engine.loop)
+
+    def _forgo_call(self) -> None:
+        if self._call is not None:
+            self._call.forgo()
 
     def _finish(self, error: str, where: str) -> None:
         self.job.finish(error, self.engine.now_ms(), where)

@@ -65,6 +65,7 @@ class JobWorker(Worker):
             self._task = loop.create_task(perform())
             self._task.add_done_callback(end)
 
+        self._forgo_call()
         loop = self.engine.loop
         loop.call_soon(start, context=context)  # an eager task must not run in the driver's turn
 

@@ -163,6 +163,11 @@ def with_run(record: JobRecord, run: Occurrence) -> JobRecord:
     return record._replace(last=run, history=tuple(history), retry_ms=None)
 
 
+def shortened(record: JobRecord) -> JobRecord:
+    """The record with half its history, for a writer that a full quota has refused."""
+    return record._replace(history=record.history[: len(record.history) // 2])
+
+
 def _kind_of(error: Failure) -> tuple[str, str]:
     """The exception's class and place; its message may have an id or a date."""
     return re.sub("[0-9]+", "", error.text.partition(": ")[0]), error.where

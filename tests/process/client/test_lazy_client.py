@@ -220,3 +220,18 @@ def test_wrong_credentials_fail_the_first_call_and_all_later_ones(server):
         for _ in range(2):
             with pytest.raises(quorate.AuthFailed):
                 client.create("/anonymous")
+
+
+def test_a_forked_child_does_not_get_the_identities_of_authenticate(server):
+    """A reopened client keeps them, but a child may be meant to have fewer rights."""
+    program = """
+        import multiprocessing
+        client = quorate.connect_sync(HOSTS)
+        client.authenticate("digest", "admin:secret")
+        show = lambda: print(("digest", "admin") in client.whoami(), flush=True)
+        work = multiprocessing.get_context("fork").Process(target=show)
+        work.start()
+        work.join()
+        show()
+    """
+    assert run(server, program) == ["False", "True"]

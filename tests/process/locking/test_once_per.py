@@ -120,3 +120,17 @@ def test_a_paused_job_does_not_run_its_command(start, client):
     job.resume()
     assert finish(start(ONCE, "echo ran")) == (0, "ran\n", "")
     assert [run.error for run in job.history()] == ["", "exit code 3"]
+
+
+def test_a_full_quota_shortens_the_history_and_the_command_runs(start, client):
+    """It may be the command that frees the space."""
+    assert finish(start(ONCE, "true"))[0] == 0
+    move_last_run(client, -HOUR_MS)
+    limit = b"count=-1,bytes=-1;byteHardLimit=%d" % (len(client.get(RECORD).data) + 100)
+    for name, data in (("limits", limit), ("stats", b"")):
+        client.create(f"/zookeeper/quota/a/zookeeper_{name}", data, make_parents=True)
+    try:
+        assert finish(start(ONCE, "echo ran")) == (0, "ran\n", "")
+    finally:
+        client.delete("/zookeeper/quota/a", recursive=True)
+    assert [run.outcome for run in client.job("/a").history()] == ["ok"]

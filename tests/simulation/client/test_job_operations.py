@@ -1,6 +1,7 @@
 """Operating a job: run now, pause, history, retries, time limits, and the spread over processes."""
 
 import asyncio
+import threading
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
@@ -148,6 +149,7 @@ async def test_a_run_is_cancelled_at_its_time_limit(client):
     async with client.job(PATH, work.perform, every_ms=DAY, timeout_ms=limit, retries=1) as job:
         await job.run_now()
         await asyncio.sleep(6)
+    assert "quorate-job-limit" not in {each.name for each in threading.enumerate()}
     assert work.runs[0].hold.lost == "the run exceeded timeout_ms=2000"
     assert work.runs[0].hold.fence == work.runs[1].hold.fence
     for run in await job.history():
@@ -242,7 +244,7 @@ async def test_steady_requests_take_turns_with_the_schedule(client):
 
 @in_virtual_time()
 async def test_an_acl_without_delete_refuses_orders_and_stops_no_occurrence(client, caplog):
-    """An operator with more rights may have left a request."""
+    """An administrator may have left a request, which runs once the ACL is mended."""
     work, rights = Work(), quorate.Permission.ALL & ~quorate.Permission.DELETE
     await client.ensure(PATH)
     acl = [quorate.AclEntry(rights, "world", "anyone")]
@@ -251,7 +253,10 @@ async def test_an_acl_without_delete_refuses_orders_and_stops_no_occurrence(clie
             await job.pause()
         await client.create(f"{PATH}/__job__/requested")
         await asyncio.sleep(6)
-    assert (len(work.runs), caplog.text.count("lacks DELETE")) == (3, 1)
+        assert (len(work.runs), caplog.text.count("lacks DELETE")) == (3, 1)
+        await client.set_acl(f"{PATH}/__job__", quorate.OPEN_ACL)
+        await asyncio.sleep(2.5)
+    assert ("request", 1, "ok") in await outcomes(client)
 
 
 @pytest.mark.long

@@ -1,6 +1,7 @@
 """What a client keeps when it is opened again, and drops when a test gives it another cluster."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 
@@ -41,6 +42,23 @@ async def test_lost_updates_are_reported_until_they_are_taken(cluster, was_enter
     async with client:
         assert usage.take_unsaved().total.so_far() in (100, 101)
         assert (await usage.settled()).total.so_far() in (2_000, 2_001)
+
+
+@pytest.mark.parametrize("is_same", [False, True])
+@in_virtual_time()
+async def test_a_later_block_does_not_hide_lost_updates(cluster, is_same):
+    """Neither a block of another handle, nor an earlier block of the same one."""
+    client = cluster.connect()
+    usage = client.merging(PATH, Usage)
+    await lose_updates(cluster, client, usage, is_entered=is_same)
+    async with client:
+        with suppress(quorate.QuorateError):
+            async with usage if is_same else client.merging(PATH, Usage):
+                pass
+        await (usage.open() if is_same else usage.ready())
+        with pytest.raises(quorate.QuorateError, match="take_unsaved"):
+            await usage.flush()
+        assert usage.take_unsaved().total.so_far() in (100, 101)
 
 
 @in_virtual_time()

@@ -138,3 +138,10 @@ def test_the_same_bytes_are_the_same_request_whatever_the_code():
     first, *others = (fingerprint_of(asked, it, is_message=False) for it in methods)
     assert all(are_same(first, it) for it in others)
     assert not are_same(first, fingerprint_of(asked, methods[0], is_message=True))
+
+
+def test_a_default_that_was_set_in_a_model_makes_another_request():
+    """A patch clears the fields that were set."""
+    patch = pydantic.create_model("Patch", email=(str | None, None), phone=(str | None, None))
+    method = method_for(patch)
+    assert not are_same(request(method, patch(email=None)), request(method, patch(phone=None)))

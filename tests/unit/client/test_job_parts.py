@@ -142,3 +142,20 @@ def test_a_time_limit_is_not_raised_within_logging(monkeypatch):
         with pytest.raises(asyncio.CancelledError) as caught:
             call.call(work)
         assert "logging" not in str(caught.traceback[-1].path)
+
+
+def test_a_time_limit_ends_a_loop_that_joins_a_thread(monkeypatch):
+    """Such a loop is nearly always within ``threading``."""
+    monkeypatch.setattr(job_threads, "GRACE_SECONDS", 0)
+    call, may_end = job_threads.Cancellable(), threading.Event()
+    helper = threading.Thread(target=may_end.wait, args=(10,))
+
+    def work():
+        while helper.is_alive():
+            helper.join(0.05)
+
+    helper.start()
+    call.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        call.call(work)
+    may_end.set()

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from typing import Final
 
 from quorate.cli.locking import periods, processes
-from quorate.client import Client, Contender, Hold, Lock, LockBusy, TimedOut
+from quorate.client import Client, Contender, Hold, Lock, LockBusy, QuotaExceeded, TimedOut
 from quorate.client.address import join
 from quorate.client.recipes.follow import get_or_none
 from quorate.client.values import acl_for_contenders
@@ -79,7 +79,7 @@ class OncePer:
         """Record the outcome, also after a lost hold; the version protects a later run's record."""
         assert self._record is not None
         record = periods.finish(self._record, code, processes.now_ms() + self._date_offset_ms)
-        await client.set(self._path, job_record.encode(record), version=self._version)
+        await self._write(client, record)
 
     async def _skip_if_running(
         self, client: Client, holders: Collection[Contender], waits: bool
@@ -110,20 +110,31 @@ class OncePer:
             assert self._record is not None
             assert self._record.last is not None
             raise Skipped(f"{self._record.last.by} has run the command in this period")
-        async with client.transaction(under=hold) as change:
-            if self._version is None:
-                acl = acl_for_contenders((await client.get_acl(hold.contender.parent)).entries)
-                change.create(self._path, job_record.encode(record), acl=acl)
-            else:
-                change.set(self._path, job_record.encode(record), version=self._version)
         before = self._record
-        self._record, self._version = record, 0 if self._version is None else self._version + 1
+        await self._write(client, record, hold)
         try:
             await self._skip_if_paused(client, hold)  # a pause may have come just before the claim
         except Skipped:
             if before is not None:
-                await client.set(self._path, job_record.encode(before), version=self._version)
+                await self._write(client, before)
             raise
+
+    async def _write(self, client: Client, record: JobRecord, hold: Hold | None = None) -> None:
+        """Replace the record as it was last read or written. Only a claim can create it."""
+        try:
+            async with client.transaction(under=hold) as change:
+                if self._version is None:
+                    entries = (await client.get_acl(self._path.rpartition("/")[0] or "/")).entries
+                    acl = acl_for_contenders(entries)
+                    change.create(self._path, job_record.encode(record), acl=acl)
+                else:
+                    change.set(self._path, job_record.encode(record), version=self._version)
+        except QuotaExceeded:
+            if not record.history:
+                raise
+            await self._write(client, job_record.shortened(record), hold)
+        else:
+            self._record, self._version = record, 0 if self._version is None else self._version + 1
 
     async def _skip_if_paused(self, client: Client, hold: Hold) -> None:
         if self._record and await client.exists(join(hold.contender.parent, job_record.PAUSED)):

@@ -241,8 +241,9 @@ class JobCore(Participant):
         record = term.record = found or term.record or JobRecord(self.schedule.text, date_ms)
         restored_zxid = self.core.layout.restored_zxid if found and self.core.layout else 0
         restored_ms = job_record.restored_ms(term.fence, date_ms, restored_zxid)
-        usable = orders if term.takes_requests else orders._replace(requested_ms=None)
-        if (yield from self._drop_old_request(term, usable, restored_ms)):
+        term.request = orders.requested_ms, znode and znode.stat.aversion
+        usable = orders._replace(requested_ms=None) if term.request == term.denied else orders
+        if znode and (yield from self._drop_old_request(term, znode, usable, restored_ms)):
             return
         if self._may_still_run(term, record, date_ms):
             yield self.core.now_ms + GRACE_POLL_MS
@@ -329,17 +330,25 @@ class JobCore(Participant):
         self._resign()
         return True
 
-    def _drop_old_request(self, term: Term, orders: Orders, restored_ms: int) -> Steps[bool]:
+    def _drop_old_request(
+        self, term: Term, read: Znode, orders: Orders, restored_ms: int
+    ) -> Steps[bool]:
         """Delete a request that a restored backup contains; return whether there was one."""
         if orders.requested_ms is None or orders.requested_ms > restored_ms:
             return False
-        (answer,) = yield [requests.Multi([term.guard(), self._taking()])]
+        rewrite = requests.set_data(*self._at(job_record.NAME), read.data, read.version)
+        (answer,) = yield [requests.Multi([term.guard(), self._taking(), rewrite])]
         if not isinstance(answer, QuorateError):
             self._remark(
                 "the cluster was restored, and may have served the request of "
                 f"{self.schedule.local(orders.requested_ms).isoformat()} before; it is not run"
             )
-        elif not (isinstance(answer, NoNode) or self._is_denied(term, answer, part=1)):
+            is_renewed = answer[2].cversion > read.stat.cversion + 2  # a delete and a create
+            if is_renewed and (request := (yield from self._request_again())):
+                yield [request]
+        elif not (
+            isinstance(answer, (NoNode, BadVersion)) or self._is_denied(term, answer, part=1)
+        ):
             raise answer
         return True
 
@@ -347,8 +356,8 @@ class JobCore(Participant):
         """Whether an ACL has refused this part, which deletes a request. The schedule goes on."""
         if not isinstance(error, NoAuth) or error.part != part:
             return False
-        term.takes_requests = False
-        self._remark("it ignores requests to run now, since it lacks DELETE in its record's ACL")
+        term.denied = term.request
+        self._remark("it ignores a request to run now, since it lacks DELETE in its record's ACL")
         return True
 
     def _touch(self, term: Term) -> requests.Request[Any]:
@@ -520,8 +529,9 @@ class JobCore(Participant):
         if guard is not None and order is not None and self._is_denied(guard, answer, part=2):
             return None
         if isinstance(answer, QuotaExceeded) and record.history:  # it must not stop the job
-            shorter = record._replace(history=record.history[: len(record.history) // 2])
-            return (yield from self._write(shorter, old, guard, remarks, order))
+            return (
+                yield from self._write(job_record.shortened(record), old, guard, remarks, order)
+            )
         if isinstance(answer, OutcomeUnknown) or not isinstance(answer, QuorateError):
             for text in remarks:  # a retry may repeat them, which is better than losing them
                 self._remark(text)

@@ -23,7 +23,8 @@ class Term(ContenderCore):
         grace_due_ms: until when it waits for the end of a predecessor's run.
         others: the other processes in the queue, as listed last.
         calm_ms: when they will have been the same for a session timeout.
-        takes_requests: False once an ACL has kept it from deleting one.
+        request: the date of the request that it has last read, and the version of the record's ACL.
+        denied: that of one which the ACL has kept it from deleting.
     """
 
     def __init__(self, job: Participant, share: JobShare, process: int, **arguments: Any) -> None:
@@ -34,7 +35,8 @@ class Term(ContenderCore):
         self.grace_due_ms: int | None = None
         self.others: frozenset[str] = frozenset()
         self.calm_ms = 0
-        self.takes_requests = True
+        self.request: object = None
+        self.denied: object = None
         self._job, self._share = job, share
 
     def _new_prefix(self) -> str:

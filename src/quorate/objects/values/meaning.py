@@ -89,6 +89,8 @@ class Meaning:
         state, defaults = record.state(value), self._defaults(record)
         if models.is_model(kind):
             state = models.flattened(state)
+            for name in value.model_fields_set:  # in a patch, setting the default says something
+                defaults.pop(name, None)
         fields = {k: self.unless_default(it, defaults.get(k, ABSENT)) for k, it in state.items()}
         return ["instance", record.name, sorted(each for each in fields.items() if each[1])]
 

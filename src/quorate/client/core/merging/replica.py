@@ -52,10 +52,11 @@ class ReplicaCore(Participant):
         remarks: warnings that the client has yet to log.
         has_waited: a caller has already waited for the replica to join, so later ones do not.
         epoch, generation: those of the client's engine when it made the replica.
+        has_earlier_loss: it has taken over what an earlier replica has lost.
     """
 
     outlives_sessions = True
-    has_waited = False
+    has_waited = has_earlier_loss = False
     epoch = generation = 0
 
     def __init__(
@@ -127,7 +128,7 @@ class ReplicaCore(Participant):
                 data.unsaved[key] = rows.join(key, data.unsaved.get(key, b""), row)
             data.is_in_doubt |= old.is_in_doubt
         self._why_lost = "the client has closed before they were saved"
-        old.unsaved, old.is_in_doubt = {}, False
+        old.unsaved, old.is_in_doubt, self.has_earlier_loss = {}, False, True
 
     def leave(self) -> None:
         """Refuse updates, send the last ones, and then leave."""

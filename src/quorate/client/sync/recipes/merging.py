@@ -82,6 +82,7 @@ class Replica(Generic[T]):
         self._ended = ended  # those of ``shared`` that are over
         self._new_core = partial(replica_host.new_replica, engine, cls, path, every_ms, root, acl)
         self._opened: ReplicaCore | None = None
+        self._has_shared = False  # it was used without being opened
         self._state: T | None = None
 
     @property
@@ -91,6 +92,7 @@ class Replica(Generic[T]):
             return self._state
         core = self._existing_core()
         if core and core.has_waited and not (core.wants_out or self._is_of_earlier_opening(core)):
+            self._has_shared = True
             return cast("T", core.data.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
         return self._engine.if_blocking(self.ready, advice)
@@ -109,7 +111,8 @@ class Replica(Generic[T]):
     def _is_of_earlier_opening(self, core: ReplicaCore) -> bool:
         """If so, the replica that follows it must report what it has lost."""
         engine = self._engine
-        return core.generation != engine.generation and core.epoch == engine.epoch and core.is_over
+        is_earlier = core.generation != engine.generation or core.has_earlier_loss
+        return is_earlier and core.epoch == engine.epoch and core.is_over
 
     def _core(self, due_ms: int | None = None) -> ReplicaCore:
         if (core := self._existing_core()) is not None and (core.wants_out or not core.was_granted):
@@ -119,6 +122,7 @@ class Replica(Generic[T]):
             for name, each in list(self._ended.copy().items())[:-ENDED_MAX]:
                 self._forget_if_ended(name, each)
             core = self._share_new(core)
+        self._has_shared = True
         if not core.has_waited:
             self._begin(core, due_ms)
         return core
@@ -185,7 +189,8 @@ class Replica(Generic[T]):
                 self._engine.abandon(core)
             raise
         replica_host.IN_PROCESS.add(self)
-        if (earlier := self._existing_core()) is not None and self._is_of_earlier_opening(earlier):
+        earlier = self._existing_core() if self._has_shared else self._opened
+        if earlier is not None and self._is_of_earlier_opening(earlier):
             with THREAD.flag, earlier.data.state.store.lock:
                 core.take_over_loss(earlier)
                 self._opened = core
