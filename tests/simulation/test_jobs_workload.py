@@ -59,3 +59,10 @@ def test_random_runs_with_orders_pass(seed):
     faults = {} if seed % 2 else {"faults": ("none",)}
     options = ScenarioOptions(workload="operated-jobs", duration_us=5_000_000, **faults)
     assert Run(draw_scenario(seed, options, workload_named)).run().figures["runs"]
+
+
+def test_a_request_in_the_millisecond_of_a_restore_is_served():
+    """It waits through the outage, and is the first write of the restored cluster."""
+    steps = "1 0s job every=4s; at 2s disaster 1 restore; 1 2s request"
+    found = Run(scripted(f"workload operated-jobs; nodes 3; duration 4s; {steps}", seed=1)).run()
+    assert found.figures["requested_runs"] == found.figures["job_requests"] == 1

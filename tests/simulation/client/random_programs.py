@@ -283,8 +283,11 @@ class Program:
 
         job = await self.client.job("/r/job/x", work, every_ms=100).open()
         await until(lambda: len(runs) >= 3)
+        is_ordered = runs == sorted({*runs})
+        await job.run_now()
+        orders = await job.pause(), await job.pause(), await job.resume()
         await job.close()
-        return runs == sorted({*runs})
+        return is_ordered, orders, {run.outcome for run in await job.history()}
 
     async def barrier(self, path, data):
         first = asyncio.create_task(self.client.barrier("/r/barrier/x", 2).wait())

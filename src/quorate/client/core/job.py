@@ -486,7 +486,9 @@ class JobCore(Participant):
             return NO_ORDERS
         reads = [requests.exists(*self._at(name)) for name in (PAUSED, REQUESTED)]
         paused, requested = yield from self._read(reads)
-        return Orders(paused is not None, requested and requested.ctime)
+        # A request in the very millisecond of a restore has a zxid of that time, and is new.
+        requested_ms = requested and max(requested.ctime, requested.czxid // 1000 + 1)
+        return Orders(paused is not None, requested_ms)
 
     def _watch_record(self, order: str) -> Steps[tuple[JobRecord | None, bool]]:
         """Read and watch the record, and whether this order is given."""

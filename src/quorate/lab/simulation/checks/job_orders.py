@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from math import inf
 
 from quorate.lab.simulation.checks.jobs import JobChecker, Work
 from quorate.lab.simulation.exemptions import Exemption
@@ -94,11 +95,9 @@ class OrderChecker(JobChecker):
             is_excused = Exemption.WRONG_DATES.excuses(self._floor > 0 and not self.are_dates_right)
             return None if is_excused else f"{work} serves a request that has had its run"
         claimed_us = self._claimed_us[work.claim.occurrence.claim]
-        self.calls[:] = [
-            each
-            for each in self.calls[1:]
-            if each.returned_us is None or each.returned_us >= claimed_us
-        ]
+        # It serves all calls that had returned, or else the one that returns first.
+        calls = sorted(self.calls, key=lambda each: each.returned_us or inf)
+        self.calls[:] = [each for each in calls[1:] if (each.returned_us or inf) >= claimed_us]
         return None
 
     @safety("documentation: jobs")

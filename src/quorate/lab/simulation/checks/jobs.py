@@ -220,7 +220,10 @@ class JobChecker:
             since_ms = min(old.next_due_ms - 1, new.settled_ms)
             least = old.next_due_ms <= new.settled_ms
         passed = max(new.settled_ms // period_ms - since_ms // period_ms, least)
-        if passed == new.missed - old.missed + new.unknown - old.unknown + is_claim:
+        most = passed
+        if new.unknown > old.unknown:  # a restore's gap reaches into the future, in any schedule
+            most = max(passed, new.settled_ms // period_ms - old.settled_ms // period_ms)
+        if passed <= new.missed - old.missed + new.unknown - old.unknown + is_claim <= most:
             return None
         return f"{passed} occurrences lie between {old} and {new}"
 
