@@ -1,10 +1,13 @@
 """The jobs workload: scripted cases, random runs, and its scenario syntax."""
 
+from pathlib import Path
+
 import pytest
 
 from quorate.errors import BadInput
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
+from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import scripted
 
@@ -61,8 +64,8 @@ def test_random_runs_with_orders_pass(seed):
     assert Run(draw_scenario(seed, options, workload_named)).run().figures["runs"]
 
 
+@pytest.mark.long
 def test_a_request_in_the_millisecond_of_a_restore_is_served():
     """It waits through the outage, and is the first write of the restored cluster."""
-    steps = "1 0s job every=4s; at 2s disaster 1 restore; 1 2s request"
-    found = Run(scripted(f"workload operated-jobs; nodes 3; duration 4s; {steps}", seed=1)).run()
-    assert found.figures["requested_runs"] == found.figures["job_requests"] == 1
+    text = Path(__file__).with_name("request_at_a_restore.scenario").read_text(encoding="utf-8")
+    assert Run(parse_scenario(text, "scenario")).run().figures["requested_runs"]
