@@ -2,6 +2,8 @@
 
 import ctypes
 
+import quorate
+
 _LIBC = ctypes.PyDLL(None)  # its calls keep the GIL
 
 
@@ -15,5 +17,6 @@ def reset(*descriptors):
 def reset_and_freeze(client, duration_ms):
     """Reset a client's connections, and let no thread of this process run for a while."""
     engine = client._engine
-    reset(*getattr(engine, "_driver", engine).descriptors())
+    driver = engine._opening.driver if isinstance(client, quorate.SyncClient) else engine
+    reset(*driver.descriptors())
     _LIBC.usleep(duration_ms * 1000)
