@@ -120,8 +120,8 @@ def test_a_slow_test_of_the_short_tier_is_named(tmp_path):
 def test_few_seeds_leaves_out_only_the_rest_of_sweeps(tmp_path):
     """Chosen seeds and slow tests stay."""
     listed = run_pytest(tmp_path, TIERED, "--co", "--few-seeds")
-    assert re.findall(r"test_sweep\[(\d)\]", listed) == ["0", "1"]
-    assert "(4 deselected)" in listed
+    assert re.findall(r"test_sweep\[(\d)\]", listed) == ["0"]
+    assert "(5 deselected)" in listed
 
 
 def test_totals_that_are_too_low_fail(totals):

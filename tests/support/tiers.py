@@ -21,7 +21,7 @@ from pathlib import Path
 import pytest
 
 REAL_TIME = frozenset({"process", "conformance"})
-SWEEPS = {"seed": 1 / 5, "first": 1 / 20, "block": 1 / 20}
+SWEEPS = {"seed": 1 / 10, "first": 1 / 40, "block": 1 / 40}
 """Parameters that number a sweep, and the share of it that ``--few-seeds`` keeps.
 
 They stand for a seed, the first seed of a group, and a group. Sweeps in groups are the large ones.
@@ -107,7 +107,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatu
 def sweep(
     config: pytest.Config, seeds: Sequence[int], is_enough: Callable[[], object]
 ) -> Iterator[int]:
-    """All seeds; with ``--few-seeds`` the first fifth, and then more until it is enough."""
+    """All seeds; with ``--few-seeds`` the first tenth, and then more until it is enough."""
     runs_min = len(seeds) * (SWEEPS["seed"] if config.getoption("--few-seeds") else 1)
     for runs, seed in enumerate(seeds):
         if runs >= runs_min and is_enough():
