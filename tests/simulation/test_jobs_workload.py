@@ -69,3 +69,10 @@ def test_a_request_in_the_millisecond_of_a_restore_is_served():
     """It waits through the outage, and is the first write of the restored cluster."""
     text = Path(__file__).with_name("request_at_a_restore.scenario").read_text(encoding="utf-8")
     assert Run(parse_scenario(text, "scenario")).run().figures["requested_runs"]
+
+
+@pytest.mark.long
+def test_a_hold_that_is_lost_in_the_turn_of_its_claim_starts_no_run():
+    """The reply that admits the run and the news of the deleted znode arrive together."""
+    text = Path(__file__).with_name("deposed_after_its_claim.scenario").read_text(encoding="utf-8")
+    assert Run(parse_scenario(text, "scenario")).run().figures["runs"]

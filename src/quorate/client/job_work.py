@@ -129,7 +129,7 @@ class Worker(ABC):
         if due.fold:  # within one zone, Python takes the repeated hour for the first
             due = due.astimezone(timezone(due.utcoffset() or timedelta(), due.tzname() or ""))
         run = Run(due, RunHold(self.engine, claim.term), claim.occurrence.attempt)
-        self._claim, self._run = claim, run
+        self._claim, self._run, claim.is_begun = claim, run, True
         self._call = Cancellable() if claim.limit_ms else None
         context = self._context.copy()
         context.run(JOB_CONTENDER.set, claim.term)

@@ -83,7 +83,6 @@ class JobCore(Participant):
 
     Attributes:
         term: its latest contender.
-        running: the claim whose work must run now.
         remarks: log messages, which the caller removes.
         is_admitted: this process has been found to have the permissions that a leader needs.
         refusal: the service's latest refusal; the job tries again.
@@ -108,7 +107,7 @@ class JobCore(Participant):
         super().__init__(parent, "", root=root, note=note, acl=acl)
         self.schedule = schedule
         self.missed: Missed = missed
-        self.running: Claim | None = None
+        self._running: Claim | None = None
         self.remarks: deque[str] = deque(maxlen=REMARKS_MAX)
         self.is_admitted = False
         self.refusal: QuorateError | None = None
@@ -124,9 +123,15 @@ class JobCore(Participant):
         self._has_seen_record = False
         self._date = ClusterDate(SKEW_MAX_MS)
 
+    @property
+    def running(self) -> Claim | None:
+        """The claim whose work must run now. The hold may end before the caller has begun it."""
+        claim = self._running
+        return claim if claim and (claim.is_begun or claim.term.stage is Stage.HOLDING) else None
+
     def finish(self, error: str, now_ms: int, where: str = "") -> None:
         """Record that the run has ended, with ``error`` or "". The caller must wake the job."""
-        claim, self.running = self.running, None
+        claim, self._running = self._running, None
         assert claim is not None
         if claim.overrun:
             error = f"{claim.overrun}. {error}" if error else claim.overrun
@@ -402,7 +407,7 @@ class JobCore(Participant):
         if not written or (yield from self._is_paused_since(znode, written)):
             return
         if self._may_begin(term):
-            self.running, self.refusal, term.awaited_ms = claim, None, None
+            self._running, self.refusal, term.awaited_ms = claim, None, None
             claim.limit_ms = self._timeout_ms and self.core.now_ms + self._timeout_ms
             self.scheduler.report(self)
 
@@ -420,6 +425,7 @@ class JobCore(Participant):
         yield from self._limit(claim)
         while self.running is not None:
             yield None
+        self._running = None
         if (yield from self._record_outcome(claim)):
             self._claim = claim.term.worker = None
             if claim.term.stage is not Stage.HOLDING:

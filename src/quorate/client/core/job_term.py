@@ -71,6 +71,7 @@ class Claim:
         failure: why the run failed or was interrupted.
         limit_ms: when the run's time is up, on the client's clock.
         overrun: once it is up, the reason why the work must stop.
+        is_begun: the caller has started the work.
     """
 
     term: Term
@@ -79,6 +80,7 @@ class Claim:
     failure: Failure | None = None
     limit_ms: int | None = None
     overrun: str = ""
+    is_begun: bool = False
 
     def is_last_in(self, record: JobRecord) -> bool:
         """Whether the latest run in the job's record is this claim."""

@@ -225,4 +225,4 @@ def goes_on_beside_an_overrun(original: Any, self: JobCore, claim: Claim) -> Ste
     """The next run waits for one that has not stopped at its time limit."""
     yield from original(self, claim)
     if self.running is not None and claim.overrun:
-        self.running = None
+        self._running = None
