@@ -47,6 +47,8 @@ def overwrites_a_newer_record(
 @GROUP.mutant(JobCore, "_may_begin", _JOBS, clients=1)
 def runs_although_its_hold_is_over(self: JobCore, _term: Term) -> bool:
     """The work starts only if the hold is still sure when the claim is acknowledged."""
+    if self._claim is not None:
+        self._claim.is_begun = True  # or ``running`` would still hold it back
     return not self.wants_out
 
 
