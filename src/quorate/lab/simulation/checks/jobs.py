@@ -180,6 +180,8 @@ class JobChecker:
         for other in self.works:
             if other.has_failed is not None or other.process.died_us is not None:
                 continue
+            if Exemption.DELETED_HOLDER.excuses(work.claim.term.path in self.deposed):
+                continue  # the reply to its claim was on its way when the other began
             is_deposed = Exemption.DELETED_HOLDER.excuses(other.claim.term.path in self.deposed)
             if other.session in self._sessions and not is_deposed:
                 return f"{work} begins beside {other}, whose session lives"
