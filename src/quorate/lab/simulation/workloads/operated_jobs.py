@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack, suppress
 from typing import Any, Final
 
 from quorate.client import Refused, Run
+from quorate.client.core.participant import TRANSIENT
 from quorate.lab.simulation.checks.job_orders import Call, OrderChecker
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep
@@ -113,13 +114,17 @@ class OperatedJobsWorkload(JobsWorkload):
 
     async def _resume(self, operator: ClientProcess, delay_us: int) -> None:
         await sleep(delay_us)
-        with suppress(*CALL_ERRORS):
+        try:
             await operator.client.job(JOB).resume()
+        except CALL_ERRORS as error:
+            if isinstance(error, TRANSIENT):
+                operator.spawn(self._resume, operator, 100 * MS)
+                return
         self._resumes -= 1
 
     def _goes_on(self) -> bool:
         if job_record.PAUSED in self._checker.orders and not self._resumes:
-            self._resumes += 1  # the last try has failed, or a restore has undone it
+            self._resumes += 1  # a restore has brought the pause back
             operator = self._process(OPERATOR)
             operator.spawn(self._resume, operator, 100 * MS)
         return (
