@@ -80,7 +80,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Declare the ``quorate_server`` marker."""
-    config.stash[_GIVE_SERVERS] = set()
     config.addinivalue_line(
         "markers", "quorate_server(**settings): node settings for the quorate_server fixture"
     )
@@ -130,7 +129,9 @@ def _has_server(item: pytest.Item) -> bool:
     """Whether the test is known to get a ``QuorateServer``; a user's fixture may give anything."""
     if "quorate_server" not in getattr(item, "fixturenames", []):
         return False
-    return (own := _users_fixture(item)) is None or own in item.config.stash[_GIVE_SERVERS]
+    return (own := _users_fixture(item)) is None or own in item.config.stash.setdefault(
+        _GIVE_SERVERS, set()
+    )
 
 
 def _users_fixture(item: pytest.Item) -> object:
@@ -178,7 +179,7 @@ def pytest_fixture_setup(
     A fixture that could reach the real cluster can clean up there, whichever test is its last.
     """
     if is_users := _is_users(fixturedef):  # it may read the variables, and use any cluster
-        request.config.stash[_GIVE_SERVERS].discard(fixturedef)
+        request.config.stash.setdefault(_GIVE_SERVERS, set()).discard(fixturedef)
         _end_guard(request.config)
     is_outside = is_users or (request.scope != "function" and _GUARD not in request.config.stash)
     if is_outside:
@@ -193,7 +194,7 @@ def pytest_fixture_setup(
             stack = ExitStack()
             request.addfinalizer(stack.close)
             stack.enter_context(following.followed(server))
-            request.config.stash[_GIVE_SERVERS].add(fixturedef)
+            request.config.stash.setdefault(_GIVE_SERVERS, set()).add(fixturedef)
             _begin_guard(request.config)
 
 
