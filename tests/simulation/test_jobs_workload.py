@@ -1,13 +1,10 @@
 """The jobs workload: scripted cases, random runs, and its scenario syntax."""
 
-from pathlib import Path
-
 import pytest
 
 from quorate.errors import BadInput
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
-from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import scripted
 
@@ -62,17 +59,3 @@ def test_random_runs_with_orders_pass(seed):
     faults = {} if seed % 2 else {"faults": ("none",)}
     options = ScenarioOptions(workload="operated-jobs", duration_us=5_000_000, **faults)
     assert Run(draw_scenario(seed, options, workload_named)).run().figures["runs"]
-
-
-@pytest.mark.long
-def test_a_request_in_the_millisecond_of_a_restore_is_served():
-    """It waits through the outage, and is the first write of the restored cluster."""
-    text = Path(__file__).with_name("request_at_a_restore.scenario").read_text(encoding="utf-8")
-    assert Run(parse_scenario(text, "scenario")).run().figures["requested_runs"]
-
-
-@pytest.mark.long
-def test_a_hold_that_is_lost_in_the_turn_of_its_claim_starts_no_run():
-    """The reply that admits the run and the news of the deleted znode arrive together."""
-    text = Path(__file__).with_name("deposed_after_its_claim.scenario").read_text(encoding="utf-8")
-    assert Run(parse_scenario(text, "scenario")).run().figures["runs"]

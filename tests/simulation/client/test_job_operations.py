@@ -10,9 +10,11 @@ from itertools import pairwise
 import pytest
 
 import quorate
-from quorate.client.core.agenda import Agenda
+from quorate.client.core import requests
+from quorate.client.core.agenda import Agenda, Orders
 from quorate.client.core.job import JobCore
 from quorate.client.core.job_share import JobShare
+from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import job_record
 from simulation.client.test_restores import back_up, now, restore, restored
 from support.mutants import catches
@@ -296,6 +298,58 @@ async def test_a_request_after_a_restore_outlasts_the_one_in_the_backup(cluster,
     async with cluster.connect() as bob, bob.job(PATH, work.perform, every_ms=DAY) as job:
         await job.run_now()
         await until(lambda: len(work.runs) == 3)
+
+
+def dates_a_request_by_its_ctime(patches):
+    def read_orders(self, _record):
+        (stat,) = yield from self._read([requests.exists(*self._at(job_record.REQUESTED))])
+        return Orders(requested_ms=stat and stat.ctime)
+
+    patches.put(JobCore, "_read_orders", read_orders)
+
+
+@catches(dates_a_request_by_its_ctime)
+@restored()
+async def test_a_request_in_the_millisecond_of_a_restore_is_served(cluster, ann):
+    """It is not taken for one from the backup. The node's clock stands still until it has come."""
+    work = Work()
+    async with ann.job(PATH, work.perform, every_ms=DAY) as job:
+        await job.history()
+        await back_up(cluster)
+    date_ms = cluster.leader().clock.wall_ms()
+    with Patches() as patches:
+        patches.put(type(cluster.leader().clock), "wall_ms", lambda _: date_ms)
+        await restore(cluster)
+        async with cluster.connect() as bob:
+            await bob.job(PATH).run_now()
+    async with cluster.connect() as bob, bob.job(PATH, work.perform, every_ms=DAY):
+        await asyncio.sleep(14)
+    assert len(work.runs) == 1
+
+
+def begins_whatever_was_admitted(patches):
+    patches.put(JobCore, "running", property(lambda self: self._running))
+
+
+@catches(begins_whatever_was_admitted)
+@in_virtual_time()
+async def test_a_hold_that_is_lost_in_the_turn_of_its_claim_starts_no_run(ann):
+    """The claim is given back, so the request is served under the next hold."""
+    fences, start = [], JobCore._start
+
+    def start_and_lose(self, term, *given):
+        yield from start(self, term, *given)
+        if not fences:
+            fences.append(term.fence)
+            term.lose("its znode was deleted")
+
+    work = Work()
+    with Patches() as patches:
+        patches.put(JobCore, "_start", start_and_lose)
+        async with ann.job(PATH, work.perform, every_ms=DAY) as job:
+            await job.run_now()
+            await asyncio.sleep(2)
+    assert [run.hold.fence > fences[0] for run in work.runs] == [True]
 
 
 @in_virtual_time()
