@@ -180,8 +180,11 @@ class JobChecker:
         for other in self.works:
             if other.has_failed is not None or other.process.died_us is not None:
                 continue
-            if Exemption.DELETED_HOLDER.excuses(work.claim.term.path in self.deposed):
-                continue  # the reply to its claim was on its way when the other began
+            if other.job is work.job:
+                return f"{work} begins beside {other}, in the same process"
+            is_late = work.claim.term.fence < other.claim.term.fence
+            if Exemption.DELETED_HOLDER.excuses(is_late and work.claim.term.path in self.deposed):
+                continue  # the reply to its claim was on its way when its successor began
             is_deposed = Exemption.DELETED_HOLDER.excuses(other.claim.term.path in self.deposed)
             if other.session in self._sessions and not is_deposed:
                 return f"{work} begins beside {other}, whose session lives"
@@ -223,7 +226,9 @@ class JobChecker:
             least = old.next_due_ms <= new.settled_ms
         passed = max(new.settled_ms // period_ms - since_ms // period_ms, least)
         most = passed
-        if new.unknown > old.unknown:  # a restore's gap reaches into the future, in any schedule
+        if new.unknown > old.unknown:
+            # A new schedule applies from the leader's date. The record does not show that date if
+            # the same write has passed a restore's gap, which reaches into the future.
             most = max(passed, new.settled_ms // period_ms - old.settled_ms // period_ms)
         if passed <= new.missed - old.missed + new.unknown - old.unknown + is_claim <= most:
             return None
