@@ -13,7 +13,7 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from datetime import UTC, datetime, timezone
+from datetime import UTC, datetime, time, timezone
 from itertools import chain, repeat
 from typing import Any, Final, get_origin
 
@@ -227,16 +227,17 @@ class Writer:
     Args:
         size_max: the limit in bytes for all values together. The count is a lower bound, so the
             caller has to check the encoded size too.
+        is_level_2: take every ``time`` for exact, as release 0.2 does; nodes compare results.
 
     Attributes:
         is_exact: the receiver will get values of the same types.
         is_coerced: a value is not of its annotated class, and decoding will convert it.
     """
 
-    __slots__ = ("_left", "is_coerced", "is_exact")
+    __slots__ = ("_is_level_2", "_left", "is_coerced", "is_exact")
 
-    def __init__(self, size_max: int) -> None:
-        self._left = size_max
+    def __init__(self, size_max: int, *, is_level_2: bool = False) -> None:
+        self._left, self._is_level_2 = size_max, is_level_2
         self.is_exact, self.is_coerced = True, False
 
     def typed(self, value: Any, shape: Shape, depth: int = 0) -> Any:
@@ -321,6 +322,8 @@ class Writer:
                 if offset.seconds % 60 == 0 and not offset.microseconds:
                     return self.typed(value.isoformat(), shape)
                 self.is_exact = False
+        elif isinstance(value, time) and not self._is_level_2:
+            self.is_exact &= not value.fold and isinstance(value.tzinfo, timezone | None)
         self._count(len(encode(value)), 0)
         return value
 

@@ -249,7 +249,7 @@ class ValueCodec:
         return self._encode_plain(value, size_max, is_untyped=self.hint is Any)[0]
 
     def _encode_plain(self, value: Any, size_max: int, *, is_untyped: bool) -> tuple[bytes, Writer]:
-        writer = Writer(size_max)
+        writer = Writer(size_max, is_level_2=self.is_level_2)
         try:
             data = codec.encode(
                 writer.untyped(value) if is_untyped else writer.typed(value, self.shape)

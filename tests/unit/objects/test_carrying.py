@@ -29,7 +29,7 @@ import enum
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime, time, timedelta, timezone
 from decimal import Decimal
 from fractions import Fraction
 from typing import Any, NamedTuple, NewType, TypedDict
@@ -121,6 +121,8 @@ PLAIN = [
     ("datetime", "INDIA"),
     ("datetime", "INDIA.astimezone(UTC)"),
     ("datetime", "INDIA.replace(tzinfo=None)"),
+    ("time", "INDIA.timetz()"),
+    ("time", "time(9, 30)"),
     ("dict[str, Any]", "{'a': [1, None, {'b': 2.5}]}"),
     ("Any", "[(1, 2), {3}, deque([4], 5), {(1, 2): b''}]"),
     ("Tags", "set('abc')"),
@@ -137,6 +139,8 @@ NOT_PLAIN = [
     ("Cents", "Cents(2)"),
     ("datetime", "INDIA.astimezone(ZoneInfo('Europe/Berlin'))"),
     ("datetime", "INDIA.replace(tzinfo=timezone(timedelta(seconds=61)))"),
+    ("time", "time(9, 30, tzinfo=ZoneInfo('Europe/Berlin'))"),
+    ("list[time]", "[time(2, 30, fold=1)]"),
     ("Any", "INDIA"),
     ("Any", "[Color.RED, Decimal('1.10'), Cat('a'), Own(1), Counter('aab')]"),
     ("dict[str, Any]", "{'a': (Color.RED, Decimal(1), Dog('a'))}"),
