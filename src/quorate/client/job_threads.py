@@ -23,8 +23,11 @@ GRACE_SECONDS: Final = 0.25
 _RETRY_SECONDS: Final = 0.005
 _LOCKING: Final = frozenset({"importlib", "logging", "queue", "threading"})
 """An exception between two instructions of these modules can leave a lock held for ever."""
-_WAITING: Final = frozenset({"wait", "join", "_wait_for_tstate_lock", "flush"})
-"""Their functions that clean up after an exception in the call in which they block."""
+_WAITING: Final = frozenset({"wait", "join", "flush"})
+"""Their functions that clean up after an exception in the call in which they block.
+
+Before Python 3.13 ``Thread.join`` blocks in another one, which would mark a living thread as ended.
+"""
 
 
 class Cancellable:

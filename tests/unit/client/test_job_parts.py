@@ -6,6 +6,7 @@ import asyncio
 import logging
 import sys
 import threading
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -144,18 +145,15 @@ def test_a_time_limit_is_not_raised_within_logging(monkeypatch):
         assert "logging" not in str(caught.traceback[-1].path)
 
 
-def test_a_time_limit_ends_a_loop_that_joins_a_thread(monkeypatch):
-    """Such a loop is nearly always within ``threading``."""
+def test_a_time_limit_does_not_end_the_wait_for_a_living_thread(monkeypatch):
+    """Otherwise the work's last ``join`` returns, and the next run begins beside its thread."""
     monkeypatch.setattr(job_threads, "GRACE_SECONDS", 0)
     call, may_end = job_threads.Cancellable(), threading.Event()
     helper = threading.Thread(target=may_end.wait, args=(10,))
-
-    def work():
-        while helper.is_alive():
-            helper.join(0.05)
-
     helper.start()
     call.cancel()
-    with pytest.raises(asyncio.CancelledError):
-        call.call(work)
+    with suppress(asyncio.CancelledError):
+        call.call(partial(helper.join, 0.2))
+    is_alive = helper.is_alive()
     may_end.set()
+    assert is_alive
