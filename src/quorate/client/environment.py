@@ -6,6 +6,7 @@ of its clients virtual time and a seed, and real clients in the same process are
 
 from __future__ import annotations
 
+import os
 import ssl
 import time
 from collections.abc import Callable
@@ -26,11 +27,10 @@ class Environment:
     Attributes:
         generation: rises when the client is opened again, perhaps on another cluster.
         epoch: rises when a test gives the client another cluster.
-        identities: those that ``Client.authenticate`` has added in this epoch.
     """
 
     generation = epoch = 0
-    identities: tuple[tuple[str, bytes], ...] = ()
+    _identities: tuple[tuple[int, str, bytes], ...] = ()  # of ``authenticate``, after their pid
     random: Random = SystemRandom()  # leaves the program's own sequence alone, and survives a fork
     now_ms = staticmethod(clock.now_ms)
     own_note = staticmethod(naming.own_note)
@@ -41,20 +41,24 @@ class Environment:
         return settings, tls
 
     def next_opening(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
-        """The ``target``, with the identities of earlier openings."""
+        """The ``target``, with the identities of earlier openings in this process.
+
+        A forked child may be meant to have fewer rights.
+        """
         settings, tls = self.target(settings, tls)
-        credentials = tuple(dict.fromkeys((*settings.credentials, *self.identities)))
+        own = [(scheme, secret) for pid, scheme, secret in self._identities if pid == os.getpid()]
+        credentials = tuple(dict.fromkeys((*settings.credentials, *own)))
         return settings._replace(credentials=credentials), tls
 
     def keep_identity(self, scheme: str, secret: bytes) -> None:
         """Note an identity that the cluster has accepted."""
-        if (scheme, secret) not in self.identities:
-            self.identities += ((scheme, secret),)
+        if (identity := (os.getpid(), scheme, secret)) not in self._identities:
+            self._identities += (identity,)
 
     def _end_epoch(self) -> None:
         """Let nothing of one test pass to the next: neither identities nor unsaved updates."""
         self.epoch += 1
-        self.identities = ()
+        self._identities = ()
 
     def noted(self, make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
         """Wrap the factory ``make`` so that it gets ``note=``, the data of a participant's znode.

@@ -235,3 +235,24 @@ def test_a_forked_child_does_not_get_the_identities_of_authenticate(server):
         show()
     """
     assert run(server, program) == ["False", "True"]
+
+
+def test_nor_does_the_child_of_an_asyncio_client(server):
+    """The parent has closed the client before the fork."""
+    program = """
+        import asyncio, multiprocessing
+        client = quorate.connect(HOSTS)
+
+        async def show(*identity):
+            async with client:
+                if identity:
+                    await client.authenticate(*identity)
+                print(("digest", "admin") in await client.whoami(), flush=True)
+
+        asyncio.run(show("digest", "admin:secret"))
+        work = multiprocessing.get_context("fork").Process(target=lambda: asyncio.run(show()))
+        work.start()
+        work.join()
+        asyncio.run(show())
+    """
+    assert run(server, program) == ["True", "False", "True"]

@@ -160,8 +160,6 @@ class Engine(Environment):
     def _replace(self, old: Opening) -> Opening:
         made = Opening(ThreadDriver(self._settings, self._tls))
         made.driver.open_socket = old.driver.open_socket
-        if old.is_forked:  # a child may be meant to have fewer rights
-            self.identities = ()
         if self._is_closed:
             made.stop()
         if old.thread is not None:
