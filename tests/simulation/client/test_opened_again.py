@@ -49,16 +49,33 @@ async def test_lost_updates_are_reported_until_they_are_taken(cluster, was_enter
 async def test_a_later_block_does_not_hide_lost_updates(cluster, is_same):
     """Neither a block of another handle, nor an earlier block of the same one."""
     client = cluster.connect()
-    usage = client.merging(PATH, Usage)
+    usage, viewer = client.merging(PATH, Usage), client.merging(PATH, Usage)
+    async with client:
+        await viewer.ready()
     await lose_updates(cluster, client, usage, is_entered=is_same)
     async with client:
         with suppress(quorate.QuorateError):
-            async with usage if is_same else client.merging(PATH, Usage):
+            async with usage if is_same else viewer:
                 pass
         await (usage.open() if is_same else usage.ready())
         with pytest.raises(quorate.QuorateError, match="take_unsaved"):
             await usage.flush()
         assert usage.take_unsaved().total.so_far() in (100, 101)
+
+
+@in_virtual_time()
+async def test_a_value_that_was_sealed_after_a_loss_can_be_read(cluster, bob):
+    """Its replica is over at once, and still has the state and the loss."""
+    client = cluster.connect()
+    usage = client.merging(PATH, Usage)
+    await lose_updates(cluster, client, usage, is_entered=False)
+    await bob.merging(PATH, Usage).seal(timeout_ms=60_000)
+    async with client:
+        state = await usage.ready()
+        await asyncio.sleep(1)
+        assert usage.state is state
+        with pytest.raises(quorate.QuorateError, match="take_unsaved"):
+            await usage.flush()
 
 
 @in_virtual_time()

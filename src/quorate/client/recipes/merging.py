@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from copy import copy
 from functools import partial
 from itertools import islice
@@ -110,8 +110,7 @@ class Replica(Generic[T]):
     def _is_of_earlier_opening(self, core: ReplicaCore) -> bool:
         """If so, the replica that follows it must report what it has lost."""
         engine = self._engine
-        is_earlier = core.generation != engine.generation or core.has_earlier_loss
-        return is_earlier and core.epoch == engine.epoch and core.is_over
+        return core.generation != engine.generation and core.epoch == engine.epoch and core.is_over
 
     async def _core(self, due_ms: int | None = None) -> ReplicaCore:
         if (core := self._existing_core()) is not None and (core.wants_out or not core.was_granted):
@@ -121,7 +120,7 @@ class Replica(Generic[T]):
             for name, each in list(self._ended.copy().items())[:-ENDED_MAX]:
                 self._forget_if_ended(name, each)
             core = self._share_new(core)
-        self._has_shared = True
+        self._has_shared |= core is not self._opened
         if not core.has_waited:
             await self._begin(core, due_ms)
         return core
@@ -188,8 +187,11 @@ class Replica(Generic[T]):
                 self._engine.abandon(core)
             raise
         replica_host.IN_PROCESS.add(self)
-        earlier = self._existing_core() if self._has_shared else self._opened
-        if earlier is not None and self._is_of_earlier_opening(earlier):
+        earlier = self._opened
+        if earlier is not None and (
+            self._is_of_earlier_opening(earlier)
+            or (earlier.has_earlier_loss and earlier.epoch == core.epoch)
+        ):
             with THREAD.flag, earlier.data.state.store.lock:
                 core.take_over_loss(earlier)
                 self._opened = core
@@ -251,8 +253,24 @@ class Replica(Generic[T]):
             loss, latest = core.loss(), self._existing_core()
         if loss is None and latest is not None and self._is_of_earlier_opening(core):
             loss = latest.loss()
+        if loss is None:
+            with self._former_share() as shared:
+                loss = shared.loss() if shared else None
         if loss is not None:
             raise loss
+
+    @contextmanager
+    def _former_share(self) -> Iterator[ReplicaCore | None]:
+        """Lock the shared replica if this handle used it before it was opened.
+
+        Its loss stays there, since other handles may have made those updates.
+        """
+        while self._opened and self._has_shared and (core := self._shared.get(self._name)):
+            with THREAD.flag, core.data.state.store.lock:
+                if self._shared.get(self._name) is core:
+                    yield core
+                    return
+        yield None
 
     async def _send(self, core: ReplicaCore, timeout_ms: Duration | None) -> None:
         default_ms = self._engine.core.settings.request_timeout_ms
@@ -263,7 +281,11 @@ class Replica(Generic[T]):
 
     def take_unsaved(self) -> T:
         """Remove and return the updates that could not be saved, so ``flush`` stops raising."""
-        data = (self._existing_core() or self._new_core()).data
+        core = self._existing_core() or self._new_core()
+        with self._former_share() as shared:
+            if shared is not None:
+                core.take_over_loss(shared)
+        data = core.data
         with THREAD.flag, data.state.store.lock:
             unsaved, data.unsaved, data.is_in_doubt = data.unsaved, {}, False
         name = self._engine.random.randbytes(8).hex()  # so it merges as another value
