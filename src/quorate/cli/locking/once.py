@@ -112,11 +112,12 @@ class OncePer:
             raise Skipped(f"{self._record.last.by} has run the command in this period")
         before = self._record
         await self._write(client, record, hold)
+        if before is None:  # a job without a record cannot be paused
+            return
         try:
             await self._skip_if_paused(client, hold)  # a pause may have come just before the claim
         except Skipped:
-            if before is not None:
-                await self._write(client, before)
+            await self._write(client, before)
             raise
 
     async def _write(self, client: Client, record: JobRecord, hold: Hold | None = None) -> None:
