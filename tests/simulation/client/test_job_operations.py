@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections import Counter
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, contextmanager, suppress
 from datetime import timedelta
 from itertools import pairwise
 
@@ -188,6 +188,17 @@ async def test_a_run_that_ignores_its_limit_shows_as_failed_and_is_waited_for(cl
         await until(lambda: starts == [1, 2])
 
 
+async def restore_with_a_request(cluster, client, work, **options):
+    """Restore a backup with a run in progress and a request; the old cluster has finished both."""
+    async with client.job(PATH, work.perform, every_ms=DAY, **options) as job:
+        await job.run_now()
+        await until(lambda: work.runs)
+        await job.run_now()
+        await back_up(cluster)
+        await until(lambda: len(work.runs) == 2)
+    await restore(cluster)
+
+
 def serves_a_restored_request(patches):
     original = JobCore._drop_old_request
     patches.put(JobCore, "_drop_old_request", lambda *given: original(*given[:-1], 0))
@@ -201,15 +212,9 @@ def retries_a_restored_run(patches):
 @catches(serves_a_restored_request, retries_a_restored_run)
 @restored()
 async def test_a_restore_repeats_no_request_and_no_run(cluster, ann):
-    """The backup shows a run in progress and a request, and the old cluster finished both."""
+    """The job still serves a new request."""
     work = Work(seconds=2)
-    async with ann.job(PATH, work.perform, every_ms=DAY, retries=2) as job:
-        await job.run_now()
-        await until(lambda: work.runs)
-        await job.run_now()
-        await back_up(cluster)
-        await until(lambda: len(work.runs) == 2)
-    await restore(cluster)
+    await restore_with_a_request(cluster, ann, work, retries=2)
     async with cluster.connect() as bob, bob.job(PATH, work.perform, every_ms=DAY, retries=2):
         await asyncio.sleep(14)
         assert len(work.runs) == 2
@@ -217,13 +222,17 @@ async def test_a_restore_repeats_no_request_and_no_run(cluster, ann):
         await until(lambda: len(work.runs) == 3)
 
 
+async def set_quota(client, limits):
+    for name, data in (("limits", limits), ("stats", b"")):
+        await client.update(f"/zookeeper/quota{PATH}/zookeeper_{name}", lambda _, data=data: data)
+
+
 @in_virtual_time()
 async def test_a_full_quota_shortens_the_history_and_stops_no_run(client):
     """The quota is ZooKeeper's, which has no reserve."""
     work = Work()
     await client.ensure(PATH)
-    for name, data in (("limits", b"count=-1,bytes=-1;byteHardLimit=900"), ("stats", b"")):
-        await client.update(f"/zookeeper/quota{PATH}/zookeeper_{name}", lambda _, data=data: data)
+    await set_quota(client, b"count=-1,bytes=-1;byteHardLimit=900")
     async with client.job(PATH, work.perform, every_ms=100) as job:
         await asyncio.sleep(2.05)
     assert len(work.runs) == 20
@@ -288,22 +297,81 @@ async def test_the_next_leader_waits_for_a_run_that_has_not_stopped_at_its_limit
 async def test_a_request_after_a_restore_outlasts_the_one_in_the_backup(cluster, ann):
     """The backup still shows the old process, so the request comes before any leader."""
     work = Work(seconds=1)
-    async with ann.job(PATH, work.perform, every_ms=DAY) as job:
-        await job.run_now()
-        await until(lambda: work.runs)
-        await job.run_now()
-        await back_up(cluster)
-        await until(lambda: len(work.runs) == 2)
-    await restore(cluster)
+    await restore_with_a_request(cluster, ann, work)
     async with cluster.connect() as bob, bob.job(PATH, work.perform, every_ms=DAY) as job:
         await job.run_now()
         await until(lambda: len(work.runs) == 3)
 
 
+@contextmanager
+def cut_before_taking(cluster, client):
+    """Cut a leader off as it deletes a request; the list that this yields then gets the fault."""
+    cuts, taking = [], JobCore._taking
+
+    def cut_and_take(self):
+        cuts[:] = cuts or [cluster.cut(client)]
+        return taking(self)
+
+    with Patches() as patches:
+        patches.put(JobCore, "_taking", cut_and_take)
+        yield cuts
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("order", "level", "runs"), [("run_now", 3, 3), ("pause", 3, 2), ("pause", 1, 2)]
+)
+def test_an_order_may_come_while_the_leader_drops_a_restored_request(order, level, runs):
+    """A new request outlasts even that leader, and a pause does not revive the old one."""
+
+    @restored(replica={"level_offered": level})
+    async def scenario(cluster, ann):
+        work = Work(seconds=1)
+        await restore_with_a_request(cluster, ann, work)
+        async with cluster.connect() as bob, cluster.connect() as operator:
+            with cut_before_taking(cluster, bob) as cuts:
+                async with bob.job(PATH, work.perform, every_ms=DAY):
+                    await until(lambda: cuts)
+                    await getattr(operator.job(PATH), order)()
+                    with cluster.deafen(bob):
+                        cuts[0].end()
+                        await asyncio.sleep(0.2)
+                        if order == "run_now":  # the leader never learns the outcome
+                            await asyncio.sleep(25)
+                    await asyncio.sleep(1)
+                    await operator.job(PATH).resume()
+                    await asyncio.sleep(3)
+            assert len(work.runs) == runs
+            assert await operator.children(f"{PATH}/__job__") == []
+
+    scenario()
+
+
+@in_virtual_time()
+async def test_a_request_that_a_full_quota_cannot_take_back_stops_no_occurrence(cluster, ann, bob):
+    """A pause has come before its claim. The history shows what became of the request."""
+    work, job = Work(), bob.job(PATH)
+    async with ann.job(PATH, work.perform, every_ms=2_000):
+        with cut_before_taking(cluster, ann) as cuts:
+            await job.run_now()
+            await until(lambda: cuts)
+        await job.pause()
+        with cluster.deafen(ann):
+            cuts[0].end()
+            await asyncio.sleep(0.1)
+            await set_quota(bob, b"count=-1,bytes=-1;countHardLimit=1")
+        await asyncio.sleep(0.1)
+        await job.resume()
+        await asyncio.sleep(5)
+    *later, first = await job.history()
+    assert (first.outcome, "cannot be kept" in first.error) == ("interrupted", True)
+    assert len(later) == len(work.runs) >= 2
+
+
 def dates_a_request_by_its_ctime(patches):
     def read_orders(self, _record):
         (stat,) = yield from self._read([requests.exists(*self._at(job_record.REQUESTED))])
-        return Orders(requested_ms=stat and stat.ctime)
+        return Orders(False, stat.ctime, stat.mzxid) if stat else Orders()
 
     patches.put(JobCore, "_read_orders", read_orders)
 

@@ -39,10 +39,11 @@ RETRY_MS_MAX: Final = 600_000
 
 
 class Orders(NamedTuple):
-    """What operators have asked for. ``requested_ms`` is the cluster's date of a request to run."""
+    """What operators have asked for: a pause, and a request to run with its date and zxid."""
 
     is_paused: bool = False
     requested_ms: int | None = None
+    requested_zxid: int = 0
 
 
 NO_ORDERS: Final = Orders()

@@ -8,7 +8,8 @@ Invariants:
     * work starts only after its claim, which the hold guards, has been acknowledged
     * a claim whose work has not started is given back, so a lost reply costs no occurrence
     * it does not start in a pause that came before its claim; the claim's reply shows new orders
-    * a request to run is deleted by its claim, and comes back if that is given back
+    * a request to run is deleted by its claim, and comes back if that is given back and the
+      quota has room
     * from the claim until the end is recorded, the znode stays for as long as its session
     * only ``leave`` and the end of the client stop it
 """
@@ -37,11 +38,12 @@ from quorate.client.core.participant import (
     Steps,
     ask,
 )
-from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode, QuotaExceeded
+from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode, QuotaExceeded, Unsupported
 from quorate.client.schedule import Schedule
 from quorate.client.values import OPEN_ACL, READ_ACL, AclEntry, Stat, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.protocol import job_record
+from quorate.protocol.groups import ANY_ZXID
 from quorate.protocol.job_record import (
     FAILED,
     INTERRUPTED,
@@ -141,9 +143,7 @@ class JobCore(Participant):
             outcome, error = INTERRUPTED, f"the hold was lost during the run: {reason}. {error}"
             due = self.schedule.local(claim.occurrence.due_ms).isoformat()
             self._remark(f"the run due at {due} was interrupted: its hold was lost: {reason}")
-        ended_ms = self._date_ms(now_ms)
-        claim.failure = Failure(ended_ms, error.strip(), where)
-        claim.occurrence = claim.occurrence._replace(outcome=outcome, ended_ms=ended_ms)
+        claim.end(outcome, Failure(self._date_ms(now_ms), error.strip(), where))
 
     def leave(self) -> None:
         """Start no further run. A run in progress keeps the hold."""
@@ -248,7 +248,7 @@ class JobCore(Participant):
         restored_ms = job_record.restored_ms(term.fence, date_ms, restored_zxid)
         term.request = orders.requested_ms, znode and znode.stat.aversion
         usable = orders._replace(requested_ms=None) if term.request == term.denied else orders
-        if znode and (yield from self._drop_old_request(term, znode, usable, restored_ms)):
+        if (yield from self._drop_old_request(term, usable, restored_ms)):
             return
         if self._may_still_run(term, record, date_ms):
             yield self.core.now_ms + GRACE_POLL_MS
@@ -335,24 +335,23 @@ class JobCore(Participant):
         self._resign()
         return True
 
-    def _drop_old_request(
-        self, term: Term, read: Znode, orders: Orders, restored_ms: int
-    ) -> Steps[bool]:
+    def _drop_old_request(self, term: Term, orders: Orders, restored_ms: int) -> Steps[bool]:
         """Delete a request that a restored backup contains; return whether there was one."""
         if orders.requested_ms is None or orders.requested_ms > restored_ms:
             return False
-        rewrite = requests.set_data(*self._at(job_record.NAME), read.data, read.version)
-        (answer,) = yield [requests.Multi([term.guard(), self._taking(), rewrite])]
+        is_old = requests.unchanged(*self._at(REQUESTED), orders.requested_zxid, ANY_ZXID)
+        for parts in ([term.guard(), is_old, self._taking()], [term.guard(), self._taking()]):
+            (answer,) = yield [requests.Multi(parts)]
+            if not isinstance(answer, Unsupported):  # as ``is_old`` is below feature level 2
+                break
         if not isinstance(answer, QuorateError):
             self._remark(
                 "the cluster was restored, and may have served the request of "
                 f"{self.schedule.local(orders.requested_ms).isoformat()} before; it is not run"
             )
-            is_renewed = answer[2].cversion > read.stat.cversion + 2  # a delete and a create
-            if is_renewed and (request := (yield from self._request_again())):
-                yield [request]
         elif not (
-            isinstance(answer, (NoNode, BadVersion)) or self._is_denied(term, answer, part=1)
+            isinstance(answer, (NoNode, BadVersion))
+            or self._is_denied(term, answer, part=len(parts) - 1)
         ):
             raise answer
         return True
@@ -469,9 +468,18 @@ class JobCore(Participant):
             due = self.schedule.local(run.due_ms).isoformat()
             remarks.append(f"the run due at {due} is tried again: {run.attempt} of {self.retries}")
         guard = None if found else term
-        return concluded == found or bool(
-            (yield from self._write(concluded, znode, guard, remarks, request))
-        )
+        try:
+            return concluded == found or bool(
+                (yield from self._write(concluded, znode, guard, remarks, request))
+            )
+        except QuotaExceeded as error:
+            if request is None:
+                raise
+            # Waiting for room would stop the schedule.
+            text = f"a requested run has not begun, and its request cannot be kept: {error}"
+            self._remark(text)
+            claim.end(INTERRUPTED, Failure(self._date_ms(self.core.now_ms), text))
+            return False
 
     def _request_again(self) -> Steps[requests.Request[Any] | None]:
         """Build the write that gives a request back, unless a newer one stands for it."""
@@ -492,9 +500,11 @@ class JobCore(Participant):
             return NO_ORDERS
         reads = [requests.exists(*self._at(name)) for name in (PAUSED, REQUESTED)]
         paused, requested = yield from self._read(reads)
+        if requested is None:
+            return Orders(paused is not None)
         # A request in the very millisecond of a restore has a zxid of that time, and is new.
-        requested_ms = requested and max(requested.ctime, requested.czxid // 1000 + 1)
-        return Orders(paused is not None, requested_ms)
+        requested_ms = max(requested.ctime, requested.czxid // 1000 + 1)
+        return Orders(paused is not None, requested_ms, requested.mzxid)
 
     def _watch_record(self, order: str) -> Steps[tuple[JobRecord | None, bool]]:
         """Read and watch the record, and whether this order is given."""

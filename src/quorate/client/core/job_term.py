@@ -82,6 +82,11 @@ class Claim:
     overrun: str = ""
     is_begun: bool = False
 
+    def end(self, outcome: str, failure: Failure) -> None:
+        """Note the run's outcome; ``failure`` has the date of its end, even if it has no text."""
+        self.failure = failure
+        self.occurrence = self.occurrence._replace(outcome=outcome, ended_ms=failure.date_ms)
+
     def is_last_in(self, record: JobRecord) -> bool:
         """Whether the latest run in the job's record is this claim."""
         return record.last is not None and record.last.claim == self.occurrence.claim
