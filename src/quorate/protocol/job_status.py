@@ -84,7 +84,10 @@ def _assess(
         cause = "the last run has recorded no end" if outcome == RUNNING else cause
         return OVERDUE, f"its next run is late: {cause}"
     if outcome == OK and not fences:
-        return UNATTENDED, "no process is there to run it, as is normal with --once-per"
+        return (
+            UNATTENDED,
+            "no process is there to run it, as is normal with --once-per and after a restore",
+        )
     return outcome, ""
 
 

@@ -36,7 +36,7 @@ Jobs are made by client.job() and by quorate lock --once-per. Times are local. T
 
 \b
 ok, running          the last run ended well, or is going on
-unattended           no process has the job open; normal with --once-per
+unattended           no process has the job open; normal with --once-per and after a restore
 paused               it starts no run until it is resumed
 failed, interrupted  the last run did not end well
 died                 the last run's process is gone, and recorded no end

@@ -42,7 +42,9 @@ class JobOrders:
         if self._client.exists(join(self._path, PAUSED), timeout_ms=self._left_ms):
             raise self._refusal("is paused; resume it first")
         if not processes:
-            raise self._refusal("is open in no process; start one first")
+            raise self._refusal(
+                "is open in no process; start one, or wait if the cluster was just restored"
+            )
         if self._give(REQUESTED):
             return
         path = join(self._path, REQUESTED)
