@@ -9,6 +9,7 @@ standby that takes over would repeat or skip entries.
 
 from __future__ import annotations
 
+import os
 from bisect import bisect_right
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -17,6 +18,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
+from billiard import current_process
 from celery import beat, schedules
 from celery.utils.time import maybe_make_aware
 
@@ -46,13 +48,14 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
     It finds the cluster in the environment, as ``quorate.connect`` does.
     """
 
-    max_interval = 5  # the jobs keep the time; a tick only looks at the client
+    max_interval = 5  # the jobs keep the time; a tick only looks at the client and the worker
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self._client: sync.Client | None = None
         self._opened = ExitStack()
         # One thread, as in Celery's scheduler: result backends keep a connection for each.
         self._sender = ThreadPoolExecutor(1, "quorate-beat")
+        self._worker_pid = os.getppid() if current_process().name == "Beat" else None  # --beat
         super().__init__(*args, **kwargs)
 
     def setup_schedule(self) -> None:
@@ -62,6 +65,10 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
 
     def tick(self, *_args: Any, **_kwargs: Any) -> float:
         """Open the jobs at the first call; return the seconds until the next."""
+        if self._worker_pid not in (None, os.getppid()):
+            # Nothing else would stop it, and it would keep the entries from the next deployment.
+            self.logger.warning("beat stops, because its worker has died")
+            raise SystemExit
         if self._client is None:
             self._open()
         elif self._client.state is State.CLOSED:
@@ -89,6 +96,7 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
                 times[name],
                 client=client,
                 missed="once",
+                takes_turns=True,
                 root=root,
                 note=None,
                 acl=OPEN_ACL,

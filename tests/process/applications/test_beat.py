@@ -102,3 +102,15 @@ def test_each_occurrence_is_sent_once_across_a_pause_a_kill_and_a_deployment(pro
     programs.wait(lambda: programs.log.count("the stock in") >= len(sent()) - 1, "all tasks run")
     assert programs.log.count("the stock in") <= len(sent()) == len(set(sent()))
     assert "stock in berlin" in programs.log and not list(programs.home.glob("celerybeat*"))
+
+
+def test_the_beat_of_a_killed_worker_stops(programs, hosts):
+    """Celery leaves it running, and it would keep its entries from the next deployment."""
+    command = "celery -A tasks worker --beat --scheduler quorate.beat.Scheduler --pool=solo"
+    worker = programs.start(*command.split())
+    with quorate.connect_sync(hosts) as client:
+        contenders = client.lock(f"{JOBS}/stock").contenders
+        programs.wait(contenders, "its beat has the job")
+        worker.kill()
+        programs.wait(lambda: not contenders(), "its beat has left")
+    assert "its worker has died" in programs.log

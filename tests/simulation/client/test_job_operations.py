@@ -5,6 +5,7 @@ import threading
 from collections import Counter
 from contextlib import AsyncExitStack, contextmanager, suppress
 from datetime import timedelta
+from functools import partial
 from itertools import pairwise
 
 import pytest
@@ -14,6 +15,8 @@ from quorate.client.core import requests
 from quorate.client.core.agenda import Agenda, Orders
 from quorate.client.core.job import JobCore
 from quorate.client.core.job_share import JobShare
+from quorate.client.recipes.job import Job
+from quorate.client.schedule import Every
 from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import job_record
 from simulation.client.test_restores import back_up, now, restore, restored
@@ -480,6 +483,76 @@ def test_twelve_jobs_spread_evenly_as_processes_come_and_go(groups):
             assert shares(await leaders(ann, 12)) == [6, 6]
 
     scenario()
+
+
+async def offer_in_turns(stack, client, work, paths):
+    """Open jobs as the scheduler for Celery beat does."""
+    options = {
+        "client": client,
+        "missed": "once",
+        "root": "",
+        "note": None,
+        "acl": quorate.OPEN_ACL,
+    }
+    for path in paths:
+        job = Job(
+            client._engine, path, partial(work, path), Every(10_000), takes_turns=True, **options
+        )
+        await stack.enter_async_context(job)
+
+
+def claims_out_of_turn(patches):
+    patches.put(JobShare, "has_turn", lambda *_: True)
+
+
+@catches(claims_out_of_turn)
+@in_virtual_time()
+async def test_a_process_that_is_lost_costs_one_run_of_the_jobs_that_take_turns(cluster, ann, bob):
+    """It is cut off at the third of twelve that are due together."""
+    paths, sent, sender, cuts = [f"/jobs/{n}" for n in range(12)], [], asyncio.Lock(), []
+
+    async def send_until_cut(path, _run):
+        async with sender:
+            if len(sent) == 2:
+                cuts.append(cluster.cut(ann))
+                await asyncio.Event().wait()
+            sent.append(path)
+
+    async def send(path, _run):
+        sent.append(path)
+
+    async with AsyncExitStack() as stack:
+        await offer_in_turns(stack, ann, send_until_cut, paths)
+        await until(lambda: cuts)
+        await offer_in_turns(stack, bob, send, paths)
+        await cluster.expire(ann)
+        await asyncio.sleep(1)
+        found = list(sent)
+        for each in cuts:
+            each.end()
+    assert len(found) == len(set(found)) == 11
+
+
+@in_virtual_time(groups=2)
+async def test_a_group_that_is_down_holds_up_no_turn_in_another(cluster, ann):
+    """The first of its jobs never gets an answer to its claim; all run again when it is back."""
+    paths, sent, faults = ["/near/a", "/near/b", "/far/a", "/far/b"], [], []
+    await ann.ensure("/far")
+    await ann.place("/far", group=2)
+
+    async def send(path, _run):
+        if path.startswith("/far") and not faults:
+            faults.append(cluster.pause(cluster.leader(2)))
+        sent.append(path)
+
+    async with AsyncExitStack() as stack:
+        await offer_in_turns(stack, ann, send, paths)
+        await until(lambda: faults)
+        await asyncio.sleep(10.5)
+        assert (sent.count("/near/a"), sent.count("/near/b"), len(sent)) == (2, 2, 5)
+        faults[0].end()
+        sent.clear()
+        await until(lambda: set(sent) == set(paths))
 
 
 def forgets_to_whom_it_has_handed_over(patches):

@@ -82,6 +82,7 @@ class JobCore(Participant):
         retries: how often a run that does not end well is tried again.
         timeout_ms: the time limit of a run.
         share: the other jobs of this client.
+        takes_turns: it claims no run while another such job of ``share`` is at work.
 
     Attributes:
         term: its latest contender.
@@ -102,6 +103,7 @@ class JobCore(Participant):
         retries: int = 0,
         timeout_ms: int | None = None,
         share: JobShare | None = None,
+        takes_turns: bool = False,
         root: str = "",
         note: bytes = b"",
         acl: Sequence[AclEntry] = OPEN_ACL,
@@ -116,7 +118,7 @@ class JobCore(Participant):
         self.test_date_ms: Callable[[], int] | None = None
         self.idle: tuple[int, int | None] | None = None
         self.retries, self._timeout_ms, self._wall_ms = retries, timeout_ms, wall_ms
-        self._share = share or JobShare()
+        self._share, self._takes_turns = share or JobShare(), takes_turns
         self._process = 0
         self.term: Term | None = None
         self._claim: Claim | None = None  # until the record shows how it ended
@@ -268,7 +270,12 @@ class JobCore(Participant):
         if not self._may_begin(term):
             return
         if agenda.due_ms is not None:
-            yield from self._start(term, agenda, agenda.due_ms, znode)
+            try:
+                if (yield from self._await_turn(term)):
+                    yield from self._start(term, agenda, agenda.due_ms, znode)
+            finally:
+                if self._running is None:
+                    self._share.end_turn(self)
             return
         if agenda.record != found and not (
             yield from self._write(agenda.record, znode, term, agenda.remarks)
@@ -394,6 +401,13 @@ class JobCore(Participant):
     def _may_begin(self, term: Term) -> bool:
         return term.is_sure(self.core.now_ms) and not self.wants_out
 
+    def _await_turn(self, term: Term) -> Steps[bool]:
+        while self._takes_turns and not self._share.has_turn(self):
+            yield self.core.now_ms + GRACE_POLL_MS  # nothing wakes it after a move
+            if not self._may_begin(term):
+                return False
+        return True
+
     def _start(self, term: Term, agenda: Agenda, due_ms: int, znode: Znode | None) -> Steps[None]:
         by, date_ms = bytes(self._note).decode(errors="replace"), self._date_ms(self.core.now_ms)
         run = Occurrence(
@@ -425,6 +439,7 @@ class JobCore(Participant):
         while self.running is not None:
             yield None
         self._running = None
+        self._share.end_turn(self)
         if (yield from self._record_outcome(claim)):
             self._claim = claim.term.worker = None
             if claim.term.stage is not Stage.HOLDING:

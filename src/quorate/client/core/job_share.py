@@ -1,16 +1,22 @@
-"""Decides when a process hands a job that it leads to the next process in the job's queue.
+"""What the jobs of one process decide together: which it hands over, and whose turn it is.
 
 A process with 12 open jobs keeps 4 of those that 3 processes offer. It gives up any further one and
 queues again, so the job travels along its queue until it reaches a process with room. Only the
 job's lock matters for safety.
 
+A death loses every run that is claimed. So jobs whose work would wait for one thread anyway, as
+those of ``beat.py``, take turns: each claims when the work of the one before has ended.
+
 Invariants:
     * a process that leads one job keeps it
     * a process hands a job to the same others only once in a row, so jobs come to rest even if
       the processes have different jobs open
+    * each group has its own line, so one that is down holds up no job of another
 """
 
 from __future__ import annotations
+
+from quorate.client.core.participant import Participant
 
 
 class JobShare:
@@ -19,6 +25,7 @@ class JobShare:
     def __init__(self) -> None:
         self._handed_to: dict[object, frozenset[str]] = {}  # has every open job
         self._led: set[object] = set()
+        self._line: dict[Participant, None] = {}
 
     def note_open(self, job: object, *, is_open: bool) -> None:
         """Record that a job was opened or closed."""
@@ -43,3 +50,18 @@ class JobShare:
             return False
         is_new, self._handed_to[job] = self._handed_to.get(job) != others, others
         return is_new
+
+    def has_turn(self, job: Participant) -> bool:
+        """Put a job in line unless it is; return whether it is the first of its group."""
+        self._line[job] = None
+        return self._first_beside(job) is job
+
+    def end_turn(self, job: Participant) -> None:
+        """Take a job out of the line if it is in it, and wake the first of its group."""
+        if job in self._line:
+            del self._line[job]
+            if (first := self._first_beside(job)) is not None:
+                first.scheduler.wake(first)
+
+    def _first_beside(self, job: Participant) -> Participant | None:
+        return next((each for each in self._line if each.scheduler is job.scheduler), None)

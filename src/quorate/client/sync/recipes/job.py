@@ -56,6 +56,7 @@ class Job:
         missed: Missed,
         retries: int = 0,
         timeout_ms: Duration | None = None,
+        takes_turns: bool = False,
         root: str,
         note: bytes | str | None,
         acl: Sequence[AclEntry],
@@ -79,6 +80,7 @@ class Job:
                 engine.wall_ms,
                 retries=retries,
                 timeout_ms=None if timeout_ms is None else milliseconds("timeout_ms", timeout_ms),
+                takes_turns=takes_turns,
                 root=root,
                 acl=acl,
             )
