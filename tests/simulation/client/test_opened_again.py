@@ -64,6 +64,20 @@ async def test_a_later_block_does_not_hide_lost_updates(cluster, is_same):
 
 
 @in_virtual_time()
+async def test_a_shared_replica_begins_again_after_a_close_that_reports_a_loss(cluster):
+    """The loss is still reported afterwards."""
+    client = cluster.connect()
+    usage = client.merging(PATH, Usage)
+    await lose_updates(cluster, client, usage, is_entered=False)
+    async with client:
+        for _ in range(2):
+            (await usage.ready()).total.add(1)
+            with pytest.raises(quorate.QuorateError, match="take_unsaved"):
+                await usage.close()
+            await asyncio.sleep(1)
+
+
+@in_virtual_time()
 async def test_a_value_that_was_sealed_after_a_loss_can_be_read(cluster, bob):
     """Its replica is over at once, and still has the state and the loss."""
     client = cluster.connect()

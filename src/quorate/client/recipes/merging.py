@@ -90,7 +90,7 @@ class Replica(Generic[T]):
         if self._state is not None:
             return self._state
         core = self._existing_core()
-        if core and core.has_waited and not (core.wants_out or self._is_of_earlier_opening(core)):
+        if core and core.has_waited and not (core.wants_out or self._hands_on_its_loss(core)):
             self._has_shared = True
             return cast("T", core.data.state.value)
         advice = f"the replica of {self.path} has not begun; open it, or get its state from ready()"
@@ -107,16 +107,17 @@ class Replica(Generic[T]):
     def _existing_core(self) -> ReplicaCore | None:
         return self._opened or self._shared.get(self._name)
 
-    def _is_of_earlier_opening(self, core: ReplicaCore) -> bool:
-        """If so, the replica that follows it must report what it has lost."""
-        engine = self._engine
-        return core.generation != engine.generation and core.epoch == engine.epoch and core.is_over
+    def _hands_on_its_loss(self, core: ReplicaCore) -> bool:
+        """Whether a new replica follows this one, and reports what an earlier opening has lost."""
+        engine, is_closed = self._engine, core.has_earlier_loss and core.wants_out
+        is_earlier = core.generation != engine.generation or is_closed
+        return is_earlier and core.epoch == engine.epoch and core.is_over
 
     async def _core(self, due_ms: int | None = None) -> ReplicaCore:
         if (core := self._existing_core()) is not None and (core.wants_out or not core.was_granted):
             self._forget_if_ended(self._name, core)
         core = self._existing_core()
-        if core is None or (core is not self._opened and self._is_of_earlier_opening(core)):
+        if core is None or (core is not self._opened and self._hands_on_its_loss(core)):
             for name, each in list(self._ended.copy().items())[:-ENDED_MAX]:
                 self._forget_if_ended(name, each)
             core = self._share_new(core)
@@ -188,10 +189,7 @@ class Replica(Generic[T]):
             raise
         replica_host.IN_PROCESS.add(self)
         earlier = self._opened
-        if earlier is not None and (
-            self._is_of_earlier_opening(earlier)
-            or (earlier.has_earlier_loss and earlier.epoch == core.epoch)
-        ):
+        if earlier is not None and self._hands_on_its_loss(earlier):
             with THREAD.flag, earlier.data.state.store.lock:
                 core.take_over_loss(earlier)
                 self._opened = core
@@ -251,7 +249,7 @@ class Replica(Generic[T]):
         await self._send(core, timeout_ms)
         with THREAD.flag, core.data.state.store.lock:  # another thread may hand the loss on
             loss, latest = core.loss(), self._existing_core()
-        if loss is None and latest is not None and self._is_of_earlier_opening(core):
+        if loss is None and latest is not None and self._hands_on_its_loss(core):
             loss = latest.loss()
         if loss is None:
             with self._former_share() as shared:
@@ -283,7 +281,7 @@ class Replica(Generic[T]):
         """Remove and return the updates that could not be saved, so ``flush`` stops raising."""
         core = self._existing_core() or self._new_core()
         with self._former_share() as shared:
-            if shared is not None:
+            if shared is not None and shared is not core:
                 core.take_over_loss(shared)
         data = core.data
         with THREAD.flag, data.state.store.lock:
