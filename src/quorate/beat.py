@@ -53,9 +53,11 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self._client: sync.Client | None = None
         self._opened = ExitStack()
+        self._jobs: list[sync.Job] = []
         # One thread, as in Celery's scheduler: result backends keep a connection for each.
         self._sender = ThreadPoolExecutor(1, "quorate-beat")
-        self._worker_pid = os.getppid() if current_process().name == "Beat" else None  # --beat
+        process = current_process()  # with --beat, a child of the worker, which may be dead by now
+        self._worker_pid = process._parent_pid if process.name == "Beat" else None  # noqa: SLF001
         super().__init__(*args, **kwargs)
 
     def setup_schedule(self) -> None:
@@ -76,7 +78,9 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
         return float(self.max_interval)
 
     def close(self) -> None:
-        """Finish the sends in progress, and hand the entries to the other beats."""
+        """Hand the entries to the other beats, and finish the sends in progress."""
+        for job in self._jobs:  # all at once, or a send that hangs would keep the others here
+            job._leave()  # noqa: SLF001
         self._opened.close()
         super().close()
 
@@ -101,7 +105,7 @@ class Scheduler(beat.Scheduler):  # type: ignore[misc]
                 note=None,
                 acl=OPEN_ACL,
             )
-            self._opened.enter_context(job)
+            self._jobs.append(self._opened.enter_context(job))
 
     def _run(self, entry: Any, run: Run) -> None:
         deadline = self.app.conf.get("beat_cron_starting_deadline")

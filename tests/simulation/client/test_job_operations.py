@@ -485,7 +485,7 @@ def test_twelve_jobs_spread_evenly_as_processes_come_and_go(groups):
     scenario()
 
 
-async def offer_in_turns(stack, client, work, paths):
+async def offer_in_turns(stack, client, work, paths, every_ms=10_000):
     """Open jobs as the scheduler for Celery beat does."""
     options = {
         "client": client,
@@ -496,7 +496,7 @@ async def offer_in_turns(stack, client, work, paths):
     }
     for path in paths:
         job = Job(
-            client._engine, path, partial(work, path), Every(10_000), takes_turns=True, **options
+            client._engine, path, partial(work, path), Every(every_ms), takes_turns=True, **options
         )
         await stack.enter_async_context(job)
 
@@ -531,6 +531,38 @@ async def test_a_process_that_is_lost_costs_one_run_of_the_jobs_that_take_turns(
         for each in cuts:
             each.end()
     assert len(found) == len(set(found)) == 11
+
+
+@in_virtual_time()
+async def test_a_frequent_job_overtakes_those_that_wait_for_their_turn(client):
+    """Twelve others take 3.6 s together, and it misses no occurrence meanwhile."""
+    sent = []
+
+    async def send(path, run):
+        sent.append((path, run.due.timestamp()))
+        await asyncio.sleep(0.3 * (path != "/often"))
+
+    async with AsyncExitStack() as stack:
+        await offer_in_turns(stack, client, send, ["/often"], every_ms=1_000)
+        await offer_in_turns(stack, client, send, [f"/jobs/{n}" for n in range(12)])
+        await until(lambda: len({path for path, _ in sent}) == 13)
+        await asyncio.sleep(1)
+    assert {b - a for a, b in pairwise(due for path, due in sent if path == "/often")} == {1}
+
+
+@in_virtual_time()
+async def test_after_a_long_wait_for_its_turn_a_job_runs_only_the_latest_occurrence(client):
+    """The first run of all takes several periods."""
+    lateness = []
+
+    async def send(_path, run):
+        lateness.append(client._engine.wall_ms() / 1000 - run.due.timestamp())
+        await asyncio.sleep(3.5 * (len(lateness) == 1))
+
+    async with AsyncExitStack() as stack:
+        await offer_in_turns(stack, client, send, ["/a", "/b"], every_ms=1_000)
+        await until(lambda: len(lateness) >= 5)
+    assert max(lateness) < 1
 
 
 @in_virtual_time(groups=2)

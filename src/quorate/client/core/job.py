@@ -67,6 +67,9 @@ SOON_MS: Final = 1_000
 STOP_MS: Final = 1_000
 """How long a run may take to stop at its time limit before the record shows that it has not."""
 
+OVERTAKEN_MAX_MS: Final = 10_000
+"""For so long, a job that waits for its turn lets those go first that are due again sooner."""
+
 GRACE_POLL_MS: Final = 500
 WARNING_INTERVAL_MS: Final = 60_000
 REMARKS_MAX: Final = 100
@@ -255,28 +258,30 @@ class JobCore(Participant):
         if self._may_still_run(term, record, date_ms):
             yield self.core.now_ms + GRACE_POLL_MS
             return
-        agenda = Agenda(
+        plan = partial(
+            Agenda,
             record,
             self.schedule,
             self.missed,
-            date_ms,
-            term.awaited_ms,
-            restored_ms,
-            usable,
-            self.retries,
+            awaited_ms=term.awaited_ms,
+            restored_ms=restored_ms,
+            orders=usable,
+            retries=self.retries,
         )
-        if found is None and self._has_seen_record:
-            agenda.remarks.insert(0, "its record was deleted or overwritten; writing a new one")
-        if not self._may_begin(term):
-            return
-        if agenda.due_ms is not None:
-            try:
-                if (yield from self._await_turn(term)):
-                    yield from self._start(term, agenda, agenda.due_ms, znode)
-            finally:
-                if self._running is None:
-                    self._share.end_turn(self)
-            return
+        try:
+            if self._takes_turns and plan(date_ms).due_ms is not None:
+                date_ms = yield from self._await_turn(term, date_ms)
+            agenda = plan(date_ms)
+            if found is None and self._has_seen_record:
+                agenda.remarks.insert(0, "its record was deleted or overwritten; writing a new one")
+            if not self._may_begin(term):
+                return
+            if agenda.due_ms is not None:
+                yield from self._start(term, agenda, agenda.due_ms, znode)
+                return
+        finally:
+            if self._running is None:
+                self._share.end_turn(self)
         if agenda.record != found and not (
             yield from self._write(agenda.record, znode, term, agenda.remarks)
         ):
@@ -401,12 +406,12 @@ class JobCore(Participant):
     def _may_begin(self, term: Term) -> bool:
         return term.is_sure(self.core.now_ms) and not self.wants_out
 
-    def _await_turn(self, term: Term) -> Steps[bool]:
-        while self._takes_turns and not self._share.has_turn(self):
+    def _await_turn(self, term: Term, date_ms: int) -> Steps[int]:
+        """Wait until this job may claim, or need not; return the date then."""
+        rank_ms = min(self.schedule.after(date_ms) or date_ms, date_ms + OVERTAKEN_MAX_MS)
+        while self._may_begin(term) and not self._share.has_turn(self, rank_ms):
             yield self.core.now_ms + GRACE_POLL_MS  # nothing wakes it after a move
-            if not self._may_begin(term):
-                return False
-        return True
+        return self._date_ms(self.core.now_ms)
 
     def _start(self, term: Term, agenda: Agenda, due_ms: int, znode: Znode | None) -> Steps[None]:
         by, date_ms = bytes(self._note).decode(errors="replace"), self._date_ms(self.core.now_ms)

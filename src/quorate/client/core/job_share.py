@@ -11,12 +11,12 @@ Invariants:
     * a process that leads one job keeps it
     * a process hands a job to the same others only once in a row, so jobs come to rest even if
       the processes have different jobs open
-    * each group has its own line, so one that is down holds up no job of another
+    * each group has its own turn, so no job waits for one whose path is in another group
 """
 
 from __future__ import annotations
 
-from quorate.client.core.participant import Participant
+from quorate.client.core.participant import Participant, Scheduler
 
 
 class JobShare:
@@ -25,7 +25,8 @@ class JobShare:
     def __init__(self) -> None:
         self._handed_to: dict[object, frozenset[str]] = {}  # has every open job
         self._led: set[object] = set()
-        self._line: dict[Participant, None] = {}
+        self._line: dict[Participant, int] = {}  # with their ranks
+        self._turns: dict[Scheduler, Participant] = {}  # a scheduler serves one group
 
     def note_open(self, job: object, *, is_open: bool) -> None:
         """Record that a job was opened or closed."""
@@ -51,17 +52,16 @@ class JobShare:
         is_new, self._handed_to[job] = self._handed_to.get(job) != others, others
         return is_new
 
-    def has_turn(self, job: Participant) -> bool:
-        """Put a job in line unless it is; return whether it is the first of its group."""
-        self._line[job] = None
-        return self._first_beside(job) is job
+    def has_turn(self, job: Participant, rank: int) -> bool:
+        """Put a job in line unless it is; return whether it may claim. The lowest rank is next."""
+        self._line.setdefault(job, rank)
+        return job in self._turns.values() or self._turns.setdefault(job.scheduler, job) is job
 
     def end_turn(self, job: Participant) -> None:
-        """Take a job out of the line if it is in it, and wake the first of its group."""
-        if job in self._line:
-            del self._line[job]
-            if (first := self._first_beside(job)) is not None:
-                first.scheduler.wake(first)
-
-    def _first_beside(self, job: Participant) -> Participant | None:
-        return next((each for each in self._line if each.scheduler is job.scheduler), None)
+        """Take a job out of the line if it is in it, and pass its turn on if it has that."""
+        self._line.pop(job, None)
+        for group in [group for group, each in self._turns.items() if each is job]:
+            del self._turns[group]
+            if waiting := [each for each in self._line if each.scheduler is group]:
+                self._turns[group] = min(waiting, key=self._line.__getitem__)
+                group.wake(self._turns[group])

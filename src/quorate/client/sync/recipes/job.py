@@ -173,11 +173,15 @@ class Job:
 
     def close(self) -> None:
         """Start no further run, wait for a run in progress, and record its end."""
-        worker = self._worker
-        if worker is not None and not worker.is_inherited:
-            self._engine.abandon(worker.job)
-            if not worker.is_caller:
-                run_shielded(partial(self._stop, worker))
+        if (worker := self._leave()) is not None and not worker.is_caller:
+            run_shielded(partial(self._stop, worker))
+
+    def _leave(self) -> JobWorker | None:
+        """Start no further run; return the worker if this process has one."""
+        if (worker := self._worker) is None or worker.is_inherited:
+            return None
+        self._engine.abandon(worker.job)
+        return worker
 
     def _stop(self, worker: JobWorker) -> None:
         job = worker.job
