@@ -7,7 +7,7 @@ The archive's segments and then the log's, by number, read like one long log. En
 wherever a number is missing or a ``RESET`` record stands. The empty files only spare the node a
 search for such records; readers do not need them.
 
-The log's thread only renames. ``tidy`` does the slow work on another.
+The log's thread only renames and counts. ``tidy`` does the slow work on another.
 
 Invariants:
     * no failure here reaches the caller: it costs history, and shows in ``Coverage.problem``
@@ -51,7 +51,6 @@ class Archive:
 
     Attributes:
         is_witness: set by the driver; a witness's log has no data worth keeping.
-        spare_bytes: how much ``make_room`` can free.
         coverage: as of the last ``tidy``.
     """
 
@@ -69,14 +68,22 @@ class Archive:
         self._is_synced = True
         self._tidies = 0
         self._foreign = self._not_taken = self._not_dropped = ""  # problems
+        self._taken_bytes = 0  # by all calls of ``take``, which alone changes this
+        self._listed_bytes = 0  # its value at the last listing
+        self._spare_offset: int | None = 0  # from it to ``spare_bytes``; None: nothing can be freed
         self.is_witness = False
-        self.spare_bytes = 0
         self.coverage = Coverage(0, None, "")
 
     @property
     def is_on(self) -> bool:
         """Whether it takes segments. If not, it keeps the old ones until their space is needed."""
         return self._bytes_max > 0 and not self.is_witness
+
+    @property
+    def spare_bytes(self) -> int:
+        """How much ``make_room`` can free, with the segments taken since the last ``tidy``."""
+        offset = self._spare_offset
+        return 0 if offset is None else offset + self._taken_bytes
 
     def take(self, segment: SegmentUse) -> bool:
         """Move a segment here from the log; if False, the file is where it was."""
@@ -90,6 +97,8 @@ class Archive:
             self._not_taken = str(error)
             return False
         self._not_taken = ""
+        with suppress(DiskFailed):  # another thread may have dropped it
+            self._taken_bytes += self._folder.size(segment_name(segment.number))
         self._is_listed = self._is_synced = False
         return True
 
@@ -138,6 +147,7 @@ class Archive:
         if self._is_listed:
             return
         self._is_listed = True  # first, because ``take`` may clear it meanwhile
+        self._listed_bytes = self._taken_bytes
         sizes: dict[int, int] = {}
         resets: dict[int, int] = {}
         problem = ""
@@ -156,7 +166,7 @@ class Archive:
                 else:
                     sizes[number] = self._folder.size(name)
         except DiskFailed as error:  # perhaps for a moment, so this is no reason for a gap
-            self._is_listed, self._not_dropped, self.spare_bytes = False, str(error), 0
+            self._is_listed, self._not_dropped, self._spare_offset = False, str(error), None
             return
         self._sizes, self._resets, self._foreign = sizes, resets, problem
 
@@ -185,7 +195,8 @@ class Archive:
                     break
         elif self._is_listed:
             self._not_dropped = ""
-        self.spare_bytes = 0 if self._not_dropped else sum(self._sizes.values())
+        offset = sum(self._sizes.values()) - self._listed_bytes
+        self._spare_offset = None if self._not_dropped else offset
 
     def _drop(self, number: int) -> int:
         """Remove a segment; returns the bytes that this frees."""

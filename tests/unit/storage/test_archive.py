@@ -176,6 +176,19 @@ def test_the_archive_gives_way_on_a_full_disk(need):
     assert archived(node)[-3:] == before[-3:]
 
 
+def test_a_segment_counts_as_free_space_as_soon_as_it_is_archived():
+    """A fast writer may fill the disk between two rounds of the thread that tidies."""
+    node = grown()
+    for _ in range(2):
+        grow(node)
+        node.disk.fill()
+        free_bytes = node.store.free_bytes()
+        size_bytes = sum(map(node.disk.folder("archive").size, map(segment_name, archived(node))))
+        assert free_bytes == size_bytes > 0
+        node.store.tidy_archive()
+        node.disk.calm()
+
+
 def test_an_unwritable_archive_costs_only_history():
     """The node reports it, does not count on its space, and resumes by itself."""
 
