@@ -84,10 +84,7 @@ def _assess(
         cause = "the last run has recorded no end" if outcome == RUNNING else cause
         return OVERDUE, f"its next run is late: {cause}"
     if outcome == OK and not fences:
-        return (
-            UNATTENDED,
-            "no process is there to run it, as is normal with --once-per and after a restore",
-        )
+        return UNATTENDED, "no process is there to run it, as is normal with --once-per"
     return outcome, ""
 
 
