@@ -78,6 +78,25 @@ async def test_a_shared_replica_begins_again_after_a_close_that_reports_a_loss(c
 
 
 @in_virtual_time()
+async def test_a_replica_that_is_closed_and_opened_in_an_outage_keeps_an_earlier_loss(cluster):
+    """The closed one cannot leave yet, so it is not over when the next one begins."""
+    client = cluster.connect()
+    usage = client.merging(PATH, Usage)
+    await lose_updates(cluster, client, usage, is_entered=True)
+    async with client:
+        await usage.open()
+        cut = cluster.cut(client)
+        with pytest.raises(quorate.QuorateError):
+            await usage.close(timeout_ms=500)
+        await usage.open()
+        cut.end()
+        await asyncio.sleep(5)
+        with pytest.raises(quorate.QuorateError, match="take_unsaved"):
+            await usage.flush()
+        assert usage.take_unsaved().total.so_far() == 100
+
+
+@in_virtual_time()
 async def test_a_value_that_was_sealed_after_a_loss_can_be_read(cluster, bob):
     """Its replica is over at once, and still has the state and the loss."""
     client = cluster.connect()

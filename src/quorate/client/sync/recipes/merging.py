@@ -190,7 +190,10 @@ class Replica(Generic[T]):
             raise
         replica_host.IN_PROCESS.add(self)
         earlier = self._opened
-        if earlier is not None and self._hands_on_its_loss(earlier):
+        if earlier is not None and (
+            self._hands_on_its_loss(earlier)
+            or (earlier.has_earlier_loss and earlier.epoch == core.epoch)  # not over in an outage
+        ):
             with THREAD.flag, earlier.data.state.store.lock:
                 core.take_over_loss(earlier)
                 self._opened = core
