@@ -62,7 +62,7 @@ def offer(machines, name, number, node, *command):
 
 
 def wait_leaderless(machines, name, number):
-    """`cluster recover` refuses until a leader has noticed the loss of its majority."""
+    """Recovery and write-off are refused until a leader has noticed the loss of its majority."""
     admin = Address(machines.hosts[name], machines.port + 199 + number)
 
     def has_none():
@@ -84,6 +84,7 @@ def test_a_written_off_group_leaves_its_last_copy(tmp_path):
         shutil.rmtree(*(tmp_path / "m2").glob("group-2-*"))
         machines.start("m2")
         wait_until(lambda: machines.status("m2").get("is_current"), PATIENCE, "group 1")
+        wait_leaderless(machines, "m1", 2)
         said = operate(machines, "groups", "remove", 2, "--lost", "--force")
         assert "/2: its data is lost" in said
         operate(machines, "log", "inspect", wait_set_aside(machines, "m1", "group-2"))
