@@ -3,6 +3,7 @@
 import re
 import shutil
 import signal
+import sys
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
@@ -107,7 +108,7 @@ def test_each_occurrence_is_sent_once_across_a_pause_a_kill_and_a_deployment(pro
 def test_the_beat_of_a_killed_worker_stops(programs, hosts):
     """Celery leaves it running, and it would keep its entries from the next deployment."""
     command = "celery -A tasks worker --beat --scheduler quorate.beat.Scheduler --pool=solo"
-    worker = programs.start(*command.split())
+    worker = programs.start(sys.executable, "-m", *command.split())
     with quorate.connect_sync(hosts) as client:
         contenders = client.lock(f"{JOBS}/stock").contenders
         programs.wait(contenders, "its beat has the job")
