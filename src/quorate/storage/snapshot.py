@@ -386,7 +386,9 @@ class SnapshotStore:
         """
         wanted = size_bytes + self.settings.reserve_bytes
         free = free_bytes_for(wanted, self._disk, self._archive)
-        if free < wanted:
+        # The log's thread may have taken the room that was just made; the archive can refill it.
+        spare = 0 if self._archive is None else self._archive.spare_bytes
+        if free < size_bytes or free + spare < wanted:
             raise DiskFull(
                 f"a snapshot does not fit: {free} bytes are free, {self.settings.reserve_bytes} of "
                 "them are kept for the log"

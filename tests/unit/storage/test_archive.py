@@ -176,6 +176,16 @@ def test_the_archive_gives_way_on_a_full_disk(need):
     assert archived(node)[-3:] == before[-3:]
 
 
+def test_a_snapshot_fits_although_the_log_takes_the_room_made_for_it(monkeypatch):
+    """The archive can refill the reserve. Until a retry, the log would fill the whole disk."""
+    node = grown(settings=replace(AMPLE, reserve_bytes=1_000))
+    node.append(1, 1)
+    node.disk.fill()
+    free_bytes = node.disk.free_bytes
+    monkeypatch.setattr(node.disk, "free_bytes", lambda: min(free_bytes(), 999))
+    node.snapshot(31)
+
+
 def test_a_segment_counts_as_free_space_as_soon_as_it_is_archived():
     """A fast writer may fill the disk between two rounds of the thread that tidies."""
     node = grown()
