@@ -6,6 +6,7 @@ Invariants:
     * a founder gets a new directory only once, so a majority of them may found their group
     * a directory is deleted only if a plan shows that its node or its group has left for good
     * what is left of a group that was written off or restored is set aside, and never deleted
+    * its process is killed: while it drained, it could win an election and acknowledge writes
     * a voter that answers is removed only in a change that promotes a learner that has caught up
 """
 
@@ -103,8 +104,8 @@ class Installation(Protocol):
     def start(self, launch: Launch) -> None:
         """Start a replica's process."""
 
-    def stop(self, key: Key) -> None:
-        """Make a process end soon; may be called again."""
+    def stop(self, key: Key, *, may_drain: bool) -> None:
+        """Make a process end soon, or else at once; may be called again."""
 
     def ending(self, key: Key) -> str | None:
         """Why a process that was started has ended, in words; None while it runs."""
@@ -227,7 +228,7 @@ class Agent:
                 self._watch(key, process, now_ms)
             if placed.get(number) != process.node:
                 if process.is_running:
-                    self._installation.stop(key)
+                    self._installation.stop(key, may_drain=not self._is_obsolete(plan, key))
                 else:
                     del self._processes[number]
         for number, node in placed.items():
@@ -248,8 +249,7 @@ class Agent:
         for key in sorted(self._installation.directories()):
             if key in running or not self._has_left(plan, key):
                 continue
-            group = plan.groups.get(key.group)
-            if key.group in plan.written_off or (group and group.is_superseded(key.node)):
+            if self._is_obsolete(plan, key):
                 self._installation.set_aside(key)
             else:
                 self._installation.delete(key)
@@ -335,6 +335,11 @@ class Agent:
     def _may_found(self, group: GroupPlan, key: Key) -> bool:
         is_awaited = group.stage is Stage.FOUNDING or key.node in group.late
         return is_awaited and key.group not in self._memory.begun
+
+    def _is_obsolete(self, plan: Plan, key: Key) -> bool:
+        """Whether a replica is left over from a group that was written off or restored."""
+        group = plan.groups.get(key.group)
+        return key.group in plan.written_off or bool(group and group.is_superseded(key.node))
 
     def _has_left(self, plan: Plan, key: Key) -> bool:
         if (group := plan.groups.get(key.group)) is None:

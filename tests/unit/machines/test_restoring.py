@@ -1,5 +1,6 @@
 """When an operator's directory replaces the replicas of a group, without any node."""
 
+from copy import deepcopy
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -86,6 +87,28 @@ def test_the_new_replica_starts_after_the_old_ones_have_stopped_for_good():
         agent.adopt(plan := replace(plan, version=plan.version + 1))
         agent.tick(0)
     disk.take_offer.assert_called_once_with(Key(2, 10))
+
+
+@pytest.mark.parametrize("fate", ["restored", "written off", "moved"])
+def test_an_obsolete_replica_gets_no_time_to_answer_its_clients(fate):
+    """If it won an election while it drains, it would acknowledge writes that nobody keeps."""
+    plan, seen = offered()
+    disk = Mock(Installation, offers=dict, directories=list, means=lambda: Means(0, 1))
+    disk.sight.return_value = disk.lead.return_value = disk.ending.return_value = None
+    agent = Agent(seen["m1"].machine, disk, None)
+    agent.adopt(plan)
+    agent.tick(0)
+    key, plan = Key(2, agent.placed()[2]), deepcopy(replace(plan, version=plan.version + 1))
+    if fate == "restored":
+        wait(plan, seen)
+    elif fate == "written off":
+        del plan.groups[2]
+        plan.written_off = [2]
+    else:
+        del plan.groups[2].wanted[key.node]
+    agent.adopt(plan)
+    agent.tick(1)
+    disk.stop.assert_called_once_with(key, may_drain=fate == "moved")
 
 
 def test_the_root_is_restored_only_with_word_from_all_machines():

@@ -111,9 +111,12 @@ class Nodes:
         node = self.nodes[key] = Node()
         node.task = asyncio.create_task(self._begin(launch, node, settings.arguments(flags)))
 
-    def stop(self, key: Key) -> None:
-        """Make a process end soon."""
-        self.nodes[key].is_unwanted.set()
+    def stop(self, key: Key, *, may_drain: bool) -> None:
+        """Make a process end soon, or else at once."""
+        (node := self.nodes[key]).is_unwanted.set()
+        if not may_drain and node.process is not None:
+            with suppress(ProcessLookupError):
+                node.process.kill()
 
     def delete(self, key: Key) -> None:
         """Delete the directory of a replica that has no process."""
@@ -195,7 +198,7 @@ class Nodes:
     async def stop_all(self) -> None:
         """Let all nodes transfer their leaderships and end."""
         for key in self.nodes:
-            self.stop(key)
+            self.stop(key, may_drain=True)
         await asyncio.gather(*(node.task for node in self.nodes.values()))
 
     async def _begin(self, launch: Launch, node: Node, arguments: list[str]) -> str:

@@ -216,8 +216,8 @@ class VirtualMachine:
         if host.start():
             host.on_up(host)
 
-    def stop(self, key: Key) -> None:
-        """Kill a replica."""
+    def stop(self, key: Key, *, may_drain: bool) -> None:  # noqa: ARG002
+        """Kill a replica, even if it may drain."""
         if self.ending(key) is None:
             self.hosts[key].kill()
 
