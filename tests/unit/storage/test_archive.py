@@ -184,6 +184,7 @@ def test_a_snapshot_fits_although_the_log_takes_the_room_made_for_it(monkeypatch
     free_bytes = node.disk.free_bytes
     monkeypatch.setattr(node.disk, "free_bytes", lambda: min(free_bytes(), 999))
     node.snapshot(31)
+    assert any(name.startswith(f"snapshot-{31:016d}-") for name in node.disk.names())
 
 
 def test_a_segment_counts_as_free_space_as_soon_as_it_is_archived():
