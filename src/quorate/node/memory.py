@@ -75,7 +75,8 @@ def begin_loading() -> None:
 
 
 def begin_serving() -> None:
-    """Freeze existing objects and start collecting new ones."""
+    """Return what loading has freed, freeze existing objects and start collecting new ones."""
+    trim()
     _untie_transports()
     gc.freeze()
     gc.set_threshold(LOT, LOTS, 1)

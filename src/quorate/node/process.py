@@ -205,7 +205,9 @@ def _run(
             from quorate.cluster.founding import check_peer_cluster  # noqa: PLC0415
             from quorate.node.node import Node  # noqa: PLC0415 - needs the loop
 
+            nonlocal recovered
             node = Node(settings, store, files, recovered, bootstrap, security, owner, keeper)
+            del recovered  # it has the whole log since the snapshot
             if others := node.unneeded_addresses():
                 address = str(bootstrap.peer_address or "")
                 task = check_peer_cluster(store.identity, address, map(str, others))
