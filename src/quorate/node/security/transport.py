@@ -35,7 +35,9 @@ from quorate.protocol.extensions import OWN_CLIENT, OWN_SUPERVISOR, TLS_ONLY
 _HANDSHAKE_BYTES_MAX: Final = 128 << 10
 _RECORD_BYTES_MAX: Final = 16 << 10
 """A read returns one record at most, and allocates as much as it asks for."""
-_WRITE_BYTES: Final = 256 << 10
+_PIECE_BYTES: Final = 32 << 10
+"""So much passes through a memory BIO at a time, since one never shrinks."""
+_WRITE_PIECES: Final = 8
 _EARLY_BYTES_MAX: Final = 64 << 10
 _LINGER_SECONDS: Final = 0.5
 _URGENT_STEPS: Final = 3
@@ -153,8 +155,7 @@ class TlsProtocol(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Bytes from the wire."""
         if self._state == _OPEN:
-            self._feed(data)
-            self._decrypt()
+            self._decrypt(data)
         elif self._state == _PLAIN:
             self._inner.data_received(data)
         elif self._state != _DEAD:
@@ -316,7 +317,7 @@ class TlsProtocol(asyncio.Protocol):
         self._flush()
         self._send_early()
         if not self.is_closing():
-            self._decrypt()
+            self._decrypt(b"")
 
     def _take_plaintext(self, data: bytes) -> None:
         if not self._options.takes_plaintext:
@@ -369,21 +370,16 @@ class TlsProtocol(asyncio.Protocol):
 
     # ---- the open connection -------------------------------------------------------------------
 
-    def _decrypt(self) -> None:
-        """Decrypt all available data and deliver it as one chunk."""
+    def _decrypt(self, data: bytes) -> None:
+        """Decrypt this and what has waited, and deliver it as one chunk."""
         parts: list[bytes] = []
-        ended = False
+        fed, ended = 0, False
         try:
-            while self._incoming.pending:  # OpenSSL takes no more than the record that it returns
-                part = self._read_record(_RECORD_BYTES_MAX)
-                if not part:
-                    ended = True
+            while not ended:
+                fed += self._feed(data[fed : fed + _PIECE_BYTES])
+                ended = self._read_records(parts)
+                if fed == len(data):
                     break
-                parts.append(part)
-        except ssl.SSLWantReadError:  # the rest of a record is still to come
-            pass
-        except ssl.SSLZeroReturnError:
-            ended = True
         except ssl.SSLError as error:
             self._flush()
             self._refuse(why(error, serving=self._options.is_serving))
@@ -395,6 +391,20 @@ class TlsProtocol(asyncio.Protocol):
         if ended and not self._end():
             self.close()
 
+    def _read_records(self, parts: list[bytes]) -> bool:
+        """Append what has been fed to ``parts``; return whether the other side has closed."""
+        try:
+            while self._incoming.pending:  # OpenSSL takes no more than the record that it returns
+                part = self._read_record(_RECORD_BYTES_MAX)
+                if not part:
+                    return True
+                parts.append(part)
+        except ssl.SSLWantReadError:  # the rest of a record is still to come
+            pass
+        except ssl.SSLZeroReturnError:
+            return True
+        return False
+
     def _end(self) -> bool:
         """Deliver EOF; return whether to keep the connection open for replies."""
         if self._is_ended or self.is_closing():
@@ -404,11 +414,14 @@ class TlsProtocol(asyncio.Protocol):
 
     def _encrypt(self, data: bytes) -> None:
         done = 0
+        pieces: list[bytes] = []
         try:
             while done < len(data):
-                is_whole = not done and len(data) <= _WRITE_BYTES
-                done += self._write_records(data if is_whole else data[done : done + _WRITE_BYTES])
-                self._flush()
+                done += self._write_records(data[done : done + _PIECE_BYTES])
+                pieces.append(self._drain())
+                if done == len(data) or len(pieces) == _WRITE_PIECES:
+                    write_one(self._raw, self._descriptor, b"".join(pieces))
+                    pieces.clear()
         except ssl.SSLError as error:
             self._refuse(why(error, serving=self._options.is_serving))
 
