@@ -201,13 +201,16 @@ class _Link(asyncio.Protocol):
 
     For ``is_sound`` it keeps a duplicate of the socket. The event loop closes its own before it
     reports why, and it may report a reset behind unread bytes as the end of the stream.
+
+    It forgets a lost transport. asyncio fails to abort one that it has closed, and one with TLS has
+    a buffer of 256 KiB, which an ended session would keep until a full garbage collection.
     """
 
     def __init__(self, engine: Owner, loop: Loop, endpoint: Endpoint) -> None:
         self._engine = engine
         self._transport: asyncio.Transport | None = None
         self._duplicate: socket.socket | None = None
-        self._is_over = self._is_lost = False
+        self._is_over = False
         self._loop = cast("asyncio.AbstractEventLoop", loop)
         self._dialling: asyncio.Task[None] | None = self._loop.create_task(self._dial(endpoint))
 
@@ -242,17 +245,16 @@ class _Link(asyncio.Protocol):
             engine.on_closed(self, reason)
 
     def write(self, data: bytes) -> None:
-        assert self._transport is not None
-        self._transport.write(data)
+        if self._transport is not None:
+            self._transport.write(data)
 
     def abort(self) -> None:
         self._close_duplicate()
-        if self._is_lost:  # asyncio fails to abort a transport that it has closed
-            return
         if self._transport is not None:
             self._transport.abort()
         elif self._dialling is not None:
             self._dialling.cancel()
+            self._dialling = None  # its traceback will hold the transport
 
     def ends(self) -> tuple[SocketAddress, SocketAddress]:
         assert self._transport is not None
@@ -300,7 +302,7 @@ class _Link(asyncio.Protocol):
         self._engine.on_data(self, data)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._is_lost = True
+        self._transport = None
         if exc is None and self._was_reset():
             exc = ConnectionResetError("the connection was reset")
         try:
