@@ -47,6 +47,8 @@ ALL = GENTLE | {"kill": 5, "power_failure": 2, "reverted_volume": 1, "replaced_m
 ALL |= {"new_password": 1, "deployment_and_rollback": 1, "restore": 1}
 ROUGH_SHARE = 0.52
 """Of the time. Afterwards the newest processes have a while to fill their buffers."""
+WARM_UP = ("warm_up", "new_certificates", "new_password_without_kazoo")
+"""A process grows when it meets these for the first time. All may recur in the last third."""
 JUDGED_SECONDS_MIN = 400
 """In a shorter last third, buffers are still filling."""
 GRACE_SECONDS = 2
@@ -82,7 +84,8 @@ class Rehearsal:
         self._incidents_until(ROUGH_SHARE, ALL)
         gentle = GENTLE | {"new_password_without_kazoo": 1}
         if self._seconds / 3 >= JUDGED_SECONDS_MIN:
-            self._incident("warm_up")
+            for name in WARM_UP:
+                self._incident(name)
             self._incidents_until(2 / 3, gentle)
             with self._sampling():
                 self._incidents_until(1, gentle)

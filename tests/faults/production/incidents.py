@@ -157,7 +157,7 @@ class Incidents:
             self._last()
 
     def warm_up(self) -> None:
-        """Every host is cut off and has a full disk, so that its buffers have been full once."""
+        """Every node is cut off, has a full disk and leads, so that its buffers were full once."""
         site, self.excused = self.site, OUTAGES
         for node in site.group(1):
             others = [host for host in site.hosts + site.others if host is not node.host]
@@ -166,6 +166,10 @@ class Incidents:
             wait_for_members(site, site.nodes)
             self.full_disk(node)
             wait_for_members(site, site.nodes)
+            for near in self._nodes_beside(node):
+                group = site.group(near.group)
+                site.quorate("running", "cluster transfer {}", near.own["id"], admin=group)
+            self._range_move()()  # which their supervisors see
 
     def reverted_volume(self) -> None:
         """A host's volume goes back to a snapshot, perhaps one from before its last start."""
