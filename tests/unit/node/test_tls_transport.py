@@ -7,6 +7,7 @@ import logging
 import socket
 import ssl
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -17,7 +18,7 @@ from quorate.node.security import transport as tls_transport
 from quorate.node.security.certificates import load_server_material
 from quorate.node.security.failures import why
 from quorate.node.security.security import ListenerSecurity
-from quorate.node.security.transport import Pacer
+from quorate.node.security.transport import Pacer, TlsOptions, TlsProtocol
 from support.certificates import SERVER, client_context, expired, files, stranger
 
 from .fakes import PATIENCE_SECONDS, FakeServer, dialled, eventually, listening, run, settle
@@ -141,6 +142,30 @@ def test_close_sends_what_was_written_and_a_close_notify(authority: DevAuthority
             listener.clients.write(1, b"last words")
             listener.clients.close(1)
             assert await reader.read() == b"last words"
+
+    run(story)
+
+
+def test_what_follows_a_close_notify_is_not_kept(authority: DevAuthority) -> None:
+    """The connection stays open while an answer is due, and OpenSSL reads no further."""
+
+    async def story() -> None:
+        material = load_server_material(files(authority, authority.node(1)), mutual=False)
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        client = client_context(authority, None).wrap_bio(incoming, outgoing, False, "127.0.0.1")
+        raw = Mock(is_closing=lambda: False, writelines=lambda parts: incoming.write(*parts))
+        raw.get_extra_info = {"socket": Mock(fileno=lambda: -1)}.get
+        protocol = TlsProtocol(inner := Mock(), TlsOptions(material.server, True, 10, Mock()))
+        protocol.connection_made(raw)
+        for step in (client.do_handshake, client.do_handshake, client.unwrap):
+            with contextlib.suppress(ssl.SSLWantReadError):
+                step()
+            protocol.data_received(outgoing.read())
+        inner.eof_received.assert_called_once()
+        protocol.data_received(bytes(100_000))
+        assert not protocol._incoming.pending
+        protocol.write(b"the answer")
+        assert client.read() == b"the answer"
 
     run(story)
 

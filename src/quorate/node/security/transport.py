@@ -13,6 +13,7 @@ States: FIRST (nothing received) -> HANDSHAKING -> OPEN | PLAIN -> DEAD
 Invariants:
     * no application data passes before the handshake is done and the certificate is accepted
     * the bytes buffered until then are limited, and so is the handshake's duration
+    * input after a close_notify is discarded
     * a listener runs one handshake per loop iteration (``Pacer``): each costs about a millisecond,
       and a thousand at once must not delay heartbeats
     * the reason for a refusal is reported once
@@ -155,7 +156,8 @@ class TlsProtocol(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Bytes from the wire."""
         if self._state == _OPEN:
-            self._decrypt(data)
+            if not self._is_ended:  # OpenSSL takes nothing after a close_notify
+                self._decrypt(data)
         elif self._state == _PLAIN:
             self._inner.data_received(data)
         elif self._state != _DEAD:
