@@ -237,6 +237,7 @@ class _Link(asyncio.Protocol):
                 )
             except (OSError, UnicodeError) as error:  # TLS errors are OSErrors, too
                 reason, refusal = error_text(error), why_refused(error) or refusal
+                error.__traceback__ = None  # asyncio's frames form a cycle with it
             else:
                 return
         if refusal:

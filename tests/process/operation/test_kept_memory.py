@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import signal
+import ssl
 import weakref
 from contextlib import ExitStack
 
@@ -11,6 +12,7 @@ import pytest
 
 import quorate
 from quorate.cli.dev_authority import DevAuthority
+from quorate.node.checks import other_groups
 from support.certificates import client_context
 from support.harness import PATIENCE, SteadyCluster, wait_until
 from support.ports import HOST, free_ports
@@ -70,10 +72,11 @@ def test_a_tls_connection_keeps_no_room_for_its_largest_messages(secured):
         assert visit(40) - before_mib < 40 * 0.25
 
 
-@pytest.mark.parametrize("ending", ["closed", "cancelled"])
+@pytest.mark.parametrize("ending", ["closed", "refused", "cancelled", "asked"])
 def test_an_ended_tls_connection_is_freed_without_the_collector(secured, ending, monkeypatch):
     """asyncio gives each a buffer of 256 KiB, and a program may go hours without a collection."""
     (node, address), alive = secured, weakref.WeakSet()
+    distrustful = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
     class Counted(asyncio.sslproto.SSLProtocol):
         def connection_made(self, transport):
@@ -81,15 +84,20 @@ def test_an_ended_tls_connection_is_freed_without_the_collector(secured, ending,
             super().connection_made(transport)
 
     async def story():
-        client = quorate.connect(**address, request_timeout_ms=300)
         if ending == "closed":
-            async with client:
+            async with (client := quorate.connect(**address)):
                 assert alive
+        elif ending == "asked":  # by a node of another group
+            await other_groups._ask(1, *other_groups.parse_addresses(address["hosts"]), distrustful)
+        elif ending == "refused":
+            with pytest.raises(quorate.AuthFailed):
+                await (client := quorate.connect(address["hosts"], tls=distrustful)).open()
         else:
             node.send(signal.SIGSTOP)
+            client = quorate.connect(**address, request_timeout_ms=300)
             with pytest.raises(quorate.Unreachable):
                 await client.open()
-        await asyncio.to_thread(wait_until, lambda: not alive, PATIENCE, "it is freed")
+        await asyncio.to_thread(wait_until, lambda: not alive, 10, "it is freed")
 
     monkeypatch.setattr(asyncio.sslproto, "SSLProtocol", Counted)
     gc.disable()

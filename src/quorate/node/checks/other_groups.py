@@ -123,13 +123,15 @@ def _ask_others(settings: NodeSettings, directory: Directory) -> list[Awaitable[
 async def _ask(group: int, address: Address, context: ssl.SSLContext | None) -> _Answer:
     """What a node knows of its group; zeros if nothing, and no namespace if it is in doubt."""
     text = b""
-    with suppress(OSError, UnicodeError):
+    try:
         async with asyncio.timeout(_ASK_SECONDS):
             reader, writer = await asyncio.open_connection(*address, ssl=context)
             with closing(writer):
                 writer.write(b"envi")
                 while len(text) < _ANSWER_BYTES_MAX and (chunk := await reader.read(1 << 16)):
                     text += chunk
+    except (OSError, UnicodeError) as error:
+        error.__traceback__ = None  # asyncio's frames form a cycle with it
     facts, namespace = _FACTS.search(text), _NAMESPACE.search(text)
     found_in = int(number[1]) if (number := _NUMBER.search(text)) else 0
     if facts is None:
