@@ -285,7 +285,7 @@ class Driver(Environment, ABC):
         if self._loop is None:
             self._loop = loop
             self._pid = os.getpid()
-            _DRIVERS.add(self)
+            DRIVERS.add(self)
             core = SessionCore(self.settings, self.random, self.now_ms())
             core.call_tokens = self.core.call_tokens  # an object's call may have taken a token
             self.core = self.front = core
@@ -911,11 +911,12 @@ def abandoning(participant: Participant) -> Callable[[Driver], object]:
     return lambda driver: driver.abandon(participant)
 
 
-_DRIVERS: Final[weakref.WeakSet[Driver]] = weakref.WeakSet()
+DRIVERS: Final[weakref.WeakSet[Driver]] = weakref.WeakSet()
+"""Those that a forked child must look at."""
 
 
 def _after_fork() -> None:
-    for driver in _DRIVERS:
+    for driver in DRIVERS:
         if not driver.survives_fork:
             driver.disown()
 

@@ -13,6 +13,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.routing.router import Router
 from quorate.client.core.routing.siblings import nodes_in
 from quorate.client.core.routing.supervisor import Supervisor
+from quorate.client.driver import DRIVERS
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed
 from quorate.client.log import logger
@@ -92,11 +93,6 @@ class _Engine(Engine):
         super().__init__(settings, tls)
         self._unused = self.core  # ``start`` replaces it
 
-    @property
-    def survives_fork(self) -> bool:
-        """A disposed engine has no sockets, and no attributes either."""
-        return not vars(self) or super().survives_fork
-
     def flush(self) -> None:
         """Send what new procedures have asked for."""
         self._turn()
@@ -106,6 +102,7 @@ class _Engine(Engine):
         async with asyncio.timeout(2 * RETRY_MS / 1000):
             await self.stop()
         await asyncio.sleep(POLL_SECONDS)  # the transports report their end
+        DRIVERS.discard(self)
         parts: list[object] = [self.router, self]
         for core in (self._unused, *self.cores):
             parts += (core.one_shots, core.lease_keeper, core.participants, core.made_paths)

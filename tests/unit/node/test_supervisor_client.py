@@ -3,6 +3,7 @@
 import asyncio
 
 from quorate.client.core.effects import SessionSettings
+from quorate.client.driver import DRIVERS
 from quorate.node.supervisor_client import _Engine
 
 
@@ -11,7 +12,8 @@ def test_a_fork_passes_over_a_disposed_client():
 
     async def story():
         engine = _Engine(SessionSettings((("127.0.0.1", 1),)), None)
+        DRIVERS.add(engine)  # as ``start`` does
         await engine.dispose()
-        assert engine.survives_fork
+        assert engine not in DRIVERS
 
     asyncio.run(story())
