@@ -121,6 +121,9 @@ def test_a_reset_may_have_started_the_hangup_timer(by_node, left_ms):
     story, contender = holding()
     story.core.closed("gone", story.now_ms, by_node=by_node)
     assert contender.sure_for_ms(story.now_ms) == left_ms
+    story.core.tick(story.now_ms + left_ms)
+    assert "did not confirm" in contender.lost
+    assert ("hangup_timeout_ms" in contender.lost) != by_node
 
 
 def test_a_lapsed_lease_needs_two_writes_one_after_the_other():

@@ -140,6 +140,14 @@ class Lease:
         due_ms = None if connection is None else connection.due_ms
         return until_ms if due_ms is None else min(until_ms, due_ms)
 
+    @property
+    def why_ended(self) -> str:
+        """What a holder is told when ``until_ms`` has passed."""
+        reason = "the service did not confirm the session in time"
+        if self.until_ms < self.proved_ms + self.span_ms:
+            reason += " after the connection was reset; see hangup_timeout_ms"
+        return reason
+
     def look(self, now_ms: int) -> None:
         """Bring ``until_ms`` up to date with the socket. Read the clock first. Thread-safe."""
         connection = self._connection

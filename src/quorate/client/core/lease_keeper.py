@@ -43,7 +43,7 @@ class LeaseKeeper:
     def check_lease(self) -> None:
         """End all holds if the lease has run out."""
         if self.holders and self._core.lease.left_ms(self._core.now_ms) <= 0:
-            self.end_holds("the service did not confirm the session in time")
+            self.end_holds(self._core.lease.why_ended)
             if self._core.sibling is not None:
                 self._core.sibling.report_loss()
 

@@ -76,7 +76,7 @@ class HoldLeases(LeaseKeeper):
         ):
             return
         for holder in [each for each in self.holders if core.now_ms >= each.until_ms]:
-            holder.lose("the service did not confirm the session in time")
+            holder.lose(core.lease.why_ended)
             assert core.sibling is not None
             core.sibling.report_loss()
 
