@@ -182,8 +182,8 @@ class GroupMember:
         if not self._tree.may_become_group(number):
             return f"this cluster has data, so it can become group 1, but not group {number}"
         return (
-            f"group {number} is not founded yet; that takes a leader with the settings of the "
-            f"group, and feature level {self._level}"
+            f"group {number} is not founded yet, or this node has not yet applied its log; "
+            f"founding takes a leader with the group's settings, and feature level {self._level}"
         )
 
     def _is_lost_but_used(self) -> bool:

@@ -121,8 +121,8 @@ SETTINGS: tuple[Setting, ...] = (
         None,
         "ID=HOST:PORT,...",
         "Peer addresses of a new cluster's initial voters, the same on each (default: this node "
-        "alone). After the first start the data directory defines membership, and these are only "
-        "addresses to try.",
+        "alone, unless --peer-listen is given). After the first start the data directory defines "
+        "membership, and these are only addresses to try.",
     ),
     Setting(
         "join",
