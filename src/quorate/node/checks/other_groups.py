@@ -130,7 +130,7 @@ async def _ask(group: int, address: Address, context: ssl.SSLContext | None) -> 
                 writer.write(b"envi")
                 while len(text) < _ANSWER_BYTES_MAX and (chunk := await reader.read(1 << 16)):
                     text += chunk
-    except (OSError, UnicodeError) as error:
+    except (OSError, UnicodeError, RuntimeError) as error:  # uvloop's, if it has been closed
         error.__traceback__ = None  # asyncio's frames form a cycle with it
     facts, namespace = _FACTS.search(text), _NAMESPACE.search(text)
     found_in = int(number[1]) if (number := _NUMBER.search(text)) else 0
