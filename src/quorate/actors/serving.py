@@ -22,7 +22,7 @@ from quorate.client.actor_host import DriverHost, host_of, logger
 from quorate.client.address import Duration, milliseconds, positive
 from quorate.client.core.actors.wire import HANDSHAKE_MS
 from quorate.client.core.requests import encode_acl
-from quorate.client.dialling import READ_BYTES, error_text
+from quorate.client.dialling import error_text
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
 from quorate.client.statements import entering, watched_exit
@@ -30,6 +30,8 @@ from quorate.client.values import AclEntry, State
 from quorate.errors import InvalidClass, QuorateError, UsageError
 from quorate.prometheus import render
 from quorate.protocol.actor_layout import ROOT, TLS
+from quorate.transports.reading import limit_reads
+from quorate.transports.tls import ProgramTls
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -282,19 +284,18 @@ class _Port:
 
     async def open(self, accept: Callable[[], Peer]) -> str:
         """Bind the socket, without accepting connections yet; return the address to advertise."""
-        loop, handshake = asyncio.get_running_loop(), HANDSHAKE_MS / 1000 if self._tls else None
+        loop, tls = asyncio.get_running_loop(), self._tls
+
+        def connect() -> asyncio.Protocol:
+            plain = _Connection(accept)
+            return plain if tls is None else ProgramTls(plain, tls, None, HANDSHAKE_MS / 1000)
+
         try:
             found = await loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
             # Bind one address: with the port 0, each address of a name would get another port.
             bound = str(min(found)[4][0])
             self._server = await loop.create_server(
-                lambda: _Connection(accept),
-                bound,
-                self._port,
-                ssl=self._tls,
-                ssl_handshake_timeout=handshake,
-                backlog=1024,
-                start_serving=False,
+                connect, bound, self._port, backlog=1024, start_serving=False
             )
         except (OSError, UnicodeError) as error:
             where = f"{self._host}:{self._port}"
@@ -324,8 +325,7 @@ class _Connection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
-        if hasattr(transport, "max_size"):
-            cast("Any", transport).max_size = READ_BYTES
+        limit_reads(transport)
         with suppress(OSError):  # a caller's machine may vanish while it is idle
             transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._peer = self._accept()

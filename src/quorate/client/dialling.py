@@ -18,10 +18,6 @@ from quorate.platforms import IS_POSIX
 
 NO_ADDRESS: Final = "its name has no address"
 CLOSED_BY_NODE: Final = "it closed the connection"
-CLOSED_IN_HANDSHAKE: Final = f"{CLOSED_BY_NODE} during the TLS handshake"
-
-READ_BYTES: Final = 1 << 16
-"""The size of one socket read. From 128 KiB on, malloc would map and unmap memory for each."""
 
 _BROKEN: Final = (
     *(errno.ENOTCONN, errno.EINVAL, errno.ECONNRESET, errno.ECONNABORTED, errno.ENETRESET),
@@ -58,8 +54,6 @@ def error_text(error: Exception) -> str:
     """The operating system's message for an error, which asyncio replaces with its own."""
     if isinstance(error, ConnectionError) and error.errno:
         return os.strerror(error.errno)
-    if isinstance(error, ConnectionResetError) and not error.args:  # how asyncio says this
-        return CLOSED_IN_HANDSHAKE
     return (error.strerror if isinstance(error, OSError) else "") or str(error)
 
 

@@ -27,7 +27,6 @@ from quorate.client.core.session import session_of
 from quorate.client.dialling import (
     CLOSED_BY_NODE,
     NO_ADDRESS,
-    READ_BYTES,
     SrvName,
     error_text,
     is_sound,
@@ -42,6 +41,8 @@ from quorate.client.tls import why_refused
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.extensions import SocketAddress
+from quorate.transports.dialling import dial
+from quorate.transports.reading import limit_reads
 
 T = TypeVar("T")
 
@@ -202,8 +203,7 @@ class _Link(asyncio.Protocol):
     For ``is_sound`` it keeps a duplicate of the socket. The event loop closes its own before it
     reports why, and it may report a reset behind unread bytes as the end of the stream.
 
-    It forgets a lost transport. asyncio fails to abort one that it has closed, and one with TLS has
-    a buffer of 256 KiB, which an ended session would keep until a full garbage collection.
+    It forgets a lost transport, since asyncio fails to abort one that it has closed.
     """
 
     def __init__(self, engine: Owner, loop: Loop, endpoint: Endpoint) -> None:
@@ -228,16 +228,13 @@ class _Link(asyncio.Protocol):
         except (OSError, UnicodeError, QuorateError) as error:
             engine.on_failed(self, error)
             return
-        reason, name = NO_ADDRESS, host.removesuffix(".") if engine.tls else None
-        refusal = ""
-        for address, port in addresses:
+        reason, refusal = NO_ADDRESS, ""
+        for address in addresses:
             try:
-                await loop.create_connection(
-                    lambda: self, address, port, ssl=engine.tls, server_hostname=name
-                )
-            except (OSError, UnicodeError) as error:  # TLS errors are OSErrors, too
+                await dial(self, address, engine.tls, host.removesuffix("."))
+            except (OSError, ValueError) as error:  # TLS errors are OSErrors, too
                 reason, refusal = error_text(error), why_refused(error) or refusal
-                error.__traceback__ = None  # asyncio's frames form a cycle with it
+                error.__traceback__ = None  # its frames form a cycle with it
             else:
                 return
         if refusal:
@@ -295,8 +292,7 @@ class _Link(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
         self._dialling = None
-        if hasattr(transport, "max_size"):
-            cast("Any", transport).max_size = READ_BYTES
+        limit_reads(transport)
         self._engine.on_opened(self)
 
     def data_received(self, data: bytes) -> None:

@@ -40,7 +40,7 @@ COMPILED_PARTS = (
     *("consensus", "protocol", "replication", "service", "storage", "tree"),
     *("node/listeners/clients", "node/driver", "node/clock", "node/admin/measures"),
     *("node/disk/latency_watch", "node/disk/log_thread"),
-    *("node/peers/link", "node/peers/network", "node/peers/write_now", "node/security/transport"),
+    *("node/peers/link", "node/peers/network", "transports/write_now", "transports/tls"),
     *("recording/credentials", "recording/recorded_server", "recording/tape"),
     *("client/core/session", "client/core/traffic", "client/core/requests"),
     *("client/core/frames", "client/core/numbering", "client/core/lease"),

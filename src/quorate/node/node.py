@@ -679,9 +679,7 @@ class Node:
     def _unexpected(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Handle an exception from a callback: log socket errors, stop on any other."""
         error = context.get("exception")
-        # The loop's own TLS serves only ``other_groups.py``; uvloop's may write after a close.
-        is_tls = type(context.get("protocol")).__name__ == "SSLProtocol"
-        if error is None or isinstance(error, OSError) or is_tls:
+        if error is None or isinstance(error, OSError):
             self._socket_errors += 1
             what = context.get("message")
             events.SOCKET_TROUBLE.log(what=what, error=error, count=self._socket_errors)

@@ -74,14 +74,14 @@ def test_a_tls_connection_keeps_no_room_for_its_largest_messages(secured):
 
 @pytest.mark.parametrize("ending", ["closed", "refused", "cancelled", "asked"])
 def test_an_ended_tls_connection_is_freed_without_the_collector(secured, ending, monkeypatch):
-    """asyncio gives each a buffer of 256 KiB, and a program may go hours without a collection."""
+    """A program may go hours without a full collection, and a supervisor never has one."""
     (node, address), alive = secured, weakref.WeakSet()
     distrustful = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
-    class Counted(asyncio.sslproto.SSLProtocol):
-        def connection_made(self, transport):
+    class Counted(ssl.SSLObject):
+        def do_handshake(self):
             alive.add(self)
-            super().connection_made(transport)
+            super().do_handshake()
 
     async def story():
         if ending == "closed":
@@ -99,7 +99,7 @@ def test_an_ended_tls_connection_is_freed_without_the_collector(secured, ending,
                 await client.open()
         await asyncio.to_thread(wait_until, lambda: not alive, 10, "it is freed")
 
-    monkeypatch.setattr(asyncio.sslproto, "SSLProtocol", Counted)
+    monkeypatch.setattr(ssl.SSLContext, "sslobject_class", Counted)
     gc.disable()
     try:
         asyncio.run(story())

@@ -5,7 +5,7 @@ import ssl
 import pytest
 
 from quorate.node.admin.explanations import missing_links, warnings
-from quorate.node.security.failures import why, with_names
+from quorate.transports.failures import why, with_names
 
 
 def test_a_node_of_an_older_release_misses_the_voters_that_it_has_no_link_to() -> None:

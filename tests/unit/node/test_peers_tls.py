@@ -163,7 +163,7 @@ def test_a_plain_node_does_not_link_to_one_that_requires_tls(
         async with pair(one, PeerSecurity()) as (first, second):
             await eventually(lambda: "it speaks plaintext, and this address" in logged.text)
             await eventually(lambda: "it speaks TLS, and --peer-tls is off here" in logged.text)
-            await eventually(lambda: "in the middle of the TLS handshake" in logged.text)
+            await eventually(lambda: "during the TLS handshake" in logged.text)
             assert "TLS handshake" in first.server.reasons[2]
             assert first.server.events == second.server.events == []
             logged.clear()

@@ -14,11 +14,11 @@ import pytest
 from quorate.cli.dev_authority import DevAuthority, Pair
 from quorate.node.admin.server import AdminPages
 from quorate.node.listeners.clients import ClientBounds, ClientListener
-from quorate.node.security import transport as tls_transport
 from quorate.node.security.certificates import load_server_material
-from quorate.node.security.failures import why
 from quorate.node.security.security import ListenerSecurity
-from quorate.node.security.transport import Pacer, TlsOptions, TlsProtocol
+from quorate.transports import tls as tls_transport
+from quorate.transports.failures import why
+from quorate.transports.tls import Pacer, TlsOptions, TlsProtocol
 from support.certificates import SERVER, client_context, expired, files, stranger
 
 from .fakes import PATIENCE_SECONDS, FakeServer, dialled, eventually, listening, run, settle
@@ -153,7 +153,7 @@ def test_what_follows_a_close_notify_is_not_kept(authority: DevAuthority) -> Non
         material = load_server_material(files(authority, authority.node(1)), mutual=False)
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         client = client_context(authority, None).wrap_bio(incoming, outgoing, False, "127.0.0.1")
-        raw = Mock(is_closing=lambda: False, writelines=lambda parts: incoming.write(*parts))
+        raw = Mock(is_closing=lambda: False, write=incoming.write)
         raw.get_extra_info = {"socket": Mock(fileno=lambda: -1)}.get
         protocol = TlsProtocol(inner := Mock(), TlsOptions(material.server, True, 10, Mock()))
         protocol.connection_made(raw)

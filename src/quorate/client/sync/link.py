@@ -18,9 +18,7 @@ from typing import Final
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.dialling import (
     CLOSED_BY_NODE,
-    CLOSED_IN_HANDSHAKE,
     NO_ADDRESS,
-    READ_BYTES,
     SrvName,
     error_text,
     is_sound,
@@ -35,6 +33,8 @@ from quorate.client.tls import why_refused
 from quorate.errors import QuorateError
 from quorate.platforms import IS_POSIX
 from quorate.protocol.extensions import SocketAddress
+from quorate.transports.failures import CLOSED_IN_HANDSHAKE
+from quorate.transports.reading import READ_BYTES
 
 _CONGESTED_BYTES: Final = 64 << 10
 _RECORD_BYTES: Final = 16 << 10  # the most that a TLS record holds

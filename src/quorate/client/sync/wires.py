@@ -30,7 +30,7 @@ from itertools import compress, starmap
 from types import BuiltinFunctionType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from quorate.client.dialling import READ_BYTES
+from quorate.transports.reading import READ_BYTES
 
 Step: TypeAlias = tuple[Callable[..., Any], tuple[Any, ...], list[Any]]
 """A function, its arguments, and a list that gets its result."""

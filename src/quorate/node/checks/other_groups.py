@@ -23,6 +23,7 @@ from quorate.protocol.directory import NOWHERE, Directory, from_settings
 from quorate.protocol.shards import ROOT_GROUP
 from quorate.replication.log_state import LEVEL_WITH_RECONCILING
 from quorate.service.controls import OtherGroup
+from quorate.transports.dialling import dial
 
 _ASK_SECONDS: Final = 2.0
 _FURTHER_SECONDS: Final = 0.1
@@ -125,13 +126,14 @@ async def _ask(group: int, address: Address, context: ssl.SSLContext | None) -> 
     text = b""
     try:
         async with asyncio.timeout(_ASK_SECONDS):
-            reader, writer = await asyncio.open_connection(*address, ssl=context)
-            with closing(writer):
-                writer.write(b"envi")
+            protocol = asyncio.StreamReaderProtocol(reader := asyncio.StreamReader())
+            with closing(await dial(protocol, address, context, address[0])) as transport:
+                if not transport.is_closing():  # uvloop would raise
+                    transport.write(b"envi")
                 while len(text) < _ANSWER_BYTES_MAX and (chunk := await reader.read(1 << 16)):
                     text += chunk
-    except (OSError, UnicodeError, RuntimeError) as error:  # uvloop's, if it has been closed
-        error.__traceback__ = None  # asyncio's frames form a cycle with it
+    except (OSError, ValueError) as error:
+        error.__traceback__ = None  # its frames form a cycle with it
     facts, namespace = _FACTS.search(text), _NAMESPACE.search(text)
     found_in = int(number[1]) if (number := _NUMBER.search(text)) else 0
     if facts is None:

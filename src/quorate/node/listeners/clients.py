@@ -22,13 +22,13 @@ from typing import Final, cast
 
 from quorate.events import CLIENT_REFUSED, CLIENT_UNREAD
 from quorate.node.listeners.refusal_log import RefusalLog
-from quorate.node.peers.write_now import descriptor_of, socket_of, write_one
-from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD
 from quorate.node.security.identity import certified_subject
 from quorate.platforms import unsent_bytes
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.service.controls import ClientCertified, ClientCongested, ClientRefused
 from quorate.service.server import CoordinationServer
+from quorate.transports.failures import NO_TLS_HERE, TLS_RECORD
+from quorate.transports.write_now import descriptor_of, socket_of, write_one
 
 _HIGH_WATER_BYTES: Final = 256 << 10
 _LINGER_SECONDS: Final = 5.0

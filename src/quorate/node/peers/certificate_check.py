@@ -20,10 +20,10 @@ from quorate.errors import QuorateError
 from quorate.events import LINK_OUTLIVES_CERTIFICATE
 from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import ask
-from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkFailed
+from quorate.transports.failures import is_about_certificate, with_names
 
 _PAUSE_SECONDS = 2.0
 _EVERY_SECONDS = 60.0

@@ -38,13 +38,13 @@ from quorate.cluster.peer_checks import (
 from quorate.cluster.steps import CONNECT_SECONDS
 from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_STANDS, LINK_TROUBLE
-from quorate.node.peers.write_now import descriptor_of, write_now
-from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity
-from quorate.node.security.transport import abandon
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, common_version, encode_frame
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
 from quorate.service.server import CoordinationServer
+from quorate.transports.failures import is_about_certificate, with_names
+from quorate.transports.tls import abandon
+from quorate.transports.write_now import descriptor_of, write_now
 
 HANDSHAKE_SECONDS = 2.0
 _LOGGED_MAX = 32

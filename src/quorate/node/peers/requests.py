@@ -25,7 +25,6 @@ from typing import Any, TypeAlias, cast
 
 from quorate.cluster.addresses import Address
 from quorate.errors import NoQuorum, OutcomeUnknown, QuorateError, RemoteProtocolError
-from quorate.node.security.transport import abandon
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
     REQUEST_FRAME_BYTES_MAX,
@@ -33,6 +32,7 @@ from quorate.protocol.peer import (
     PeerConnection,
     encode_frame,
 )
+from quorate.transports.tls import abandon
 
 REQUEST_CHANNEL = 254
 REQUEST_SECONDS_MAX = 60.0

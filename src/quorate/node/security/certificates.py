@@ -18,9 +18,9 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from quorate.errors import SettingsError
-from quorate.node.security.failures import why
 from quorate.node.security.secret_files import Signature, check_file, signature_of
 from quorate.node.security.settings import Files
+from quorate.transports.failures import why
 
 _ROUNDS_MAX = 10
 

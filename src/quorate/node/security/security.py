@@ -30,7 +30,7 @@ from quorate.node.security.certificates import (
 from quorate.node.security.identity import certificate_error, names_nodes
 from quorate.node.security.secret_files import Signature
 from quorate.node.security.settings import Files, TlsSettings
-from quorate.node.security.transport import Pacer, TlsOptions, TlsProtocol
+from quorate.transports.tls import Pacer, TlsOptions, TlsProtocol
 
 _CHECK_SECONDS = 2.0
 _PEER_HANDSHAKE_SECONDS = 1.9  # just below the handshake timeout of ``peers/link.py``

@@ -5,7 +5,7 @@ start, and compete for the GIL, before peers have the entry; replies would wait 
 each. So if nothing is buffered the bytes go straight to the socket, and any remainder to the
 transport. A turn writes only once per connection anyway.
 
-A TLS transport (``security/transport.py``) has no descriptor; it does the same after encrypting.
+A TLS transport (``tls.py``) has no descriptor; it does the same after encrypting.
 
 Invariant: bytes leave in order, because the fast path is taken only while the buffer is empty.
 """
@@ -38,7 +38,7 @@ def write_one(transport: asyncio.Transport, descriptor: int, data: bytes) -> Non
         if sent == len(data):
             return
         data = data[sent:]
-    transport.writelines((data,))
+    transport.write(data)  # before Python 3.12.9, ``writelines`` never pauses the protocol
 
 
 def write_now(transport: asyncio.Transport, descriptor: int, parts: list[bytes]) -> None:

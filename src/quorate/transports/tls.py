@@ -1,9 +1,10 @@
 """An asyncio TLS transport over memory BIOs.
 
 asyncio's own TLS does not report why a handshake failed, defers writes to the end of the loop
-iteration (``peers/write_now.py``), and calls ``connection_made`` only after the handshake. Here the
-protocol gets that call at once, so its connection limits cover handshakes too. It receives data
-after the handshake; earlier writes are buffered.
+iteration (``write_now.py``), keeps 256 KiB or more per connection, and calls ``connection_made``
+only after the handshake. Here a node's protocol gets that call at once, so its connection limits
+cover handshakes too. It receives data after the handshake; earlier writes are buffered. Clients and
+workers use ``ProgramTls``, which makes that call when asyncio would.
 
     socket -> TlsProtocol -> ssl.MemoryBIO -> SSLObject -> protocol.data_received
     socket <- write_one   <- ssl.MemoryBIO <- SSLObject <- TlsProtocol.write
@@ -29,9 +30,10 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, cast
 
-from quorate.node.peers.write_now import socket_of, write_one
-from quorate.node.security.failures import PLAINTEXT, TLS_RECORD, why
 from quorate.protocol.extensions import OWN_CLIENT, OWN_SUPERVISOR, TLS_ONLY
+from quorate.transports.failures import CLOSED_IN_HANDSHAKE, PLAINTEXT, TLS_RECORD, why
+from quorate.transports.reading import limit_reads
+from quorate.transports.write_now import socket_of, write_one
 
 _HANDSHAKE_BYTES_MAX: Final = 128 << 10
 _RECORD_BYTES_MAX: Final = 16 << 10
@@ -95,6 +97,7 @@ class TlsOptions(NamedTuple):
         check: checks the finished handshake; returns a reason to refuse, or None.
         takes_plaintext: whether the other side may do without TLS.
         pacer: schedules handshake steps; None runs them at once.
+        server_name: the host that the server's certificate must name, if the context checks that.
     """
 
     context: ssl.SSLContext
@@ -104,6 +107,7 @@ class TlsOptions(NamedTuple):
     check: HandshakeCheck | None = None
     takes_plaintext: bool = False
     pacer: Pacer | None = None
+    server_name: str | None = None
 
 
 class TlsProtocol(asyncio.Protocol):
@@ -119,7 +123,10 @@ class TlsProtocol(asyncio.Protocol):
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._ssl_object = options.context.wrap_bio(
-            self._incoming, self._outgoing, server_side=options.is_serving
+            self._incoming,
+            self._outgoing,
+            server_side=options.is_serving,
+            server_hostname=options.server_name,
         )
         # The methods of SSLObject only pass the call on, which costs a Python frame.
         records = getattr(self._ssl_object, "_sslobj", self._ssl_object)
@@ -143,15 +150,18 @@ class TlsProtocol(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Connect the inner protocol and, as the client side, start the handshake."""
         self._raw = cast("asyncio.Transport", transport)
-        self._descriptor = socket_of(self._raw)
         peer = self._raw.get_extra_info("peername")
         self._host = str(peer[0]) if peer else "unknown"
         loop = asyncio.get_running_loop()
         self._timeout = loop.call_later(self._options.handshake_seconds, self._is_late)
-        self._inner.connection_made(cast("asyncio.Transport", self))
+        self._on_connected()
         if not self._options.is_serving and not self._raw.is_closing():
             self._state = _HANDSHAKING
             self._handshake()
+
+    def _on_connected(self) -> None:
+        self._descriptor = socket_of(self._raw)
+        self._inner.connection_made(cast("asyncio.Transport", self))
 
     def data_received(self, data: bytes) -> None:
         """Bytes from the wire."""
@@ -169,7 +179,7 @@ class TlsProtocol(asyncio.Protocol):
             return self._end()
         # A connection that closes without sending is a port probe, not an error.
         if self._state != _DEAD and not self._is_port_probe():
-            self._refuse("it closed the connection in the middle of the TLS handshake")
+            self._refuse(CLOSED_IN_HANDSHAKE)
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -306,8 +316,7 @@ class TlsProtocol(asyncio.Protocol):
             self._flush()
             return
         except ssl.SSLError as error:
-            self._flush()  # the alert that tells the other side
-            self._refuse(why(error, serving=self._options.is_serving))
+            self._fail(error)
             return
         reason = self._options.check(self._ssl_object) if self._options.check is not None else None
         if reason is not None:
@@ -317,9 +326,12 @@ class TlsProtocol(asyncio.Protocol):
         self._stop_clock()
         self._state = _OPEN
         self._flush()
-        self._send_early()
+        self._on_secured()
         if not self.is_closing():
             self._decrypt(b"")
+
+    def _on_secured(self) -> None:
+        self._send_early()
 
     def _take_plaintext(self, data: bytes) -> None:
         if not self._options.takes_plaintext:
@@ -346,6 +358,10 @@ class TlsProtocol(asyncio.Protocol):
 
     def _is_port_probe(self) -> bool:
         return self._options.is_serving and self._state == _FIRST
+
+    def _fail(self, error: ssl.SSLError) -> None:
+        self._flush()  # the alert that tells the other side
+        self._refuse(why(error, serving=self._options.is_serving))
 
     def _refuse(self, reason: str) -> None:
         self._report_refusal(reason)
@@ -383,8 +399,7 @@ class TlsProtocol(asyncio.Protocol):
                 if fed == len(data):
                     break
         except ssl.SSLError as error:
-            self._flush()
-            self._refuse(why(error, serving=self._options.is_serving))
+            self._fail(error)
             return
         if self._outgoing.pending:
             self._flush()
@@ -425,12 +440,77 @@ class TlsProtocol(asyncio.Protocol):
                     write_one(self._raw, self._descriptor, b"".join(pieces))
                     pieces.clear()
         except ssl.SSLError as error:
-            self._refuse(why(error, serving=self._options.is_serving))
+            self._fail(error)
 
     def _flush(self) -> None:
         data = self._drain()
         if data:
             write_one(self._raw, self._descriptor, data)
+
+
+class ProgramTls(TlsProtocol):
+    """The TLS of a client or a worker: its protocol hears only of a connection that is secured.
+
+    A failure aborts the connection and arrives as the error of ``connection_lost``. A half-close
+    would tell the node that the client has gone before the client has ended its holds.
+
+    Attributes:
+        handshake: gets None when the connection is secured, or else the error.
+    """
+
+    def __init__(
+        self, protocol: asyncio.Protocol, context: ssl.SSLContext, name: str | None, seconds: float
+    ) -> None:
+        """``name`` is the server's; without one, this side is the server."""
+        options = TlsOptions(context, name is None, seconds, _tell_nobody, server_name=name)
+        super().__init__(_NOBODY, options)
+        self._waiting = protocol
+        self._is_connected = False
+        self._failure: Exception | None = None
+        self.handshake: asyncio.Future[Exception | None] = asyncio.Future()
+
+    def _on_connected(self) -> None:
+        """The descriptor stays unknown, since Windows cannot write to it."""
+        self._is_connected = True
+        limit_reads(self._raw)
+
+    def _on_secured(self) -> None:
+        if self.handshake.cancelled():
+            self._refuse("the attempt was cancelled")
+        else:
+            self.handshake.set_result(None)
+            self._inner, self._waiting = self._waiting, _NOBODY
+            self._inner.connection_made(cast("asyncio.Transport", self))
+
+    def _fail(self, error: ssl.SSLError) -> None:
+        self._failure = error.with_traceback(None)  # whose frames refer to this object
+        super()._fail(error)
+
+    def _refuse(self, reason: str) -> None:
+        self._failure = self._failure or ConnectionAbortedError(reason)
+        self._state = _DEAD
+        self._raw.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """The connection is gone."""
+        error, self._failure, self._waiting = self._failure or exc, None, _NOBODY
+        self._is_connected = False
+        if not self.handshake.done():
+            cause = error or ConnectionAbortedError(CLOSED_IN_HANDSHAKE)
+            self.handshake.set_result(cause.with_traceback(None))
+        super().connection_lost(error)
+
+    def give_up(self) -> None:
+        """End a dial that was cancelled. The protocol hears of it if it has been connected."""
+        self.handshake.cancel()
+        if self._is_connected:
+            self._raw.abort()
+            if self._inner is _NOBODY:
+                abandon(self)
+
+
+def _tell_nobody(_host: str, _reason: str) -> None:
+    pass
 
 
 def abandon(transport: Any) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import ssl
 
 PLAINTEXT = "it speaks plaintext, and this address takes TLS only: give it certificates"
+CLOSED_IN_HANDSHAKE = "it closed the connection during the TLS handshake"
 NO_TLS_HERE = "it speaks TLS, and this address does not: check the port, or set up TLS here"
 TLS_RECORD = 0x16
 """First byte of a TLS connection. Nothing that we speak in plaintext begins with it."""

@@ -1,0 +1,1 @@
+"""What nodes, clients and workers put between a socket and an asyncio protocol."""
