@@ -9,12 +9,14 @@ import ipaddress
 import os
 import random
 import socket
+import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 from quorate.client.core.host_selector import Endpoint
 from quorate.platforms import IS_POSIX
+from quorate.transports.failures import CLOSED_IN_HANDSHAKE, why
 
 NO_ADDRESS: Final = "its name has no address"
 CLOSED_BY_NODE: Final = "it closed the connection"
@@ -54,6 +56,10 @@ def error_text(error: Exception) -> str:
     """The operating system's message for an error, which asyncio replaces with its own."""
     if isinstance(error, ConnectionError) and error.errno:
         return os.strerror(error.errno)
+    if isinstance(error, ssl.SSLError) and getattr(error, "reason", "") == "WRONG_VERSION_NUMBER":
+        return why(error, serving=False)
+    if error.args == (CLOSED_IN_HANDSHAKE,):
+        return f"{CLOSED_IN_HANDSHAKE}; check that this port speaks TLS"
     return (error.strerror if isinstance(error, OSError) else "") or str(error)
 
 
