@@ -8,6 +8,7 @@ import socket
 import ssl
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, cast
 from weakref import WeakSet
 
@@ -270,6 +271,7 @@ class _Port:
         self._host, self._port = _split("listen", listen)
         self._public = _split("advertise", listen if advertise is None else advertise)
         self._tls, self._server = tls, cast("asyncio.Server | None", None)
+        self._handshakes: dict[asyncio.Future[Exception | None], ProgramTls] = {}
         if _ip(self._public[0]) is not None and _ip(self._public[0]).is_unspecified:
             raise UsageError(
                 f"callers cannot connect to {self._public[0]}; say with advertise (--advertise) "
@@ -284,12 +286,7 @@ class _Port:
 
     async def open(self, accept: Callable[[], Peer]) -> str:
         """Bind the socket, without accepting connections yet; return the address to advertise."""
-        loop, tls = asyncio.get_running_loop(), self._tls
-
-        def connect() -> asyncio.Protocol:
-            plain = _Connection(accept)
-            return plain if tls is None else ProgramTls(plain, tls, None, HANDSHAKE_MS / 1000)
-
+        loop, connect = asyncio.get_running_loop(), partial(self._connect, accept)
         try:
             found = await loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
             # Bind one address: with the port 0, each address of a name would get another port.
@@ -305,15 +302,33 @@ class _Port:
         host, port = self._public[0], self._public[1] or self._server.sockets[0].getsockname()[1]
         return f"{TLS if self._tls else ''}{f'[{host}]' if ':' in host else host}:{port}"
 
+    def _connect(self, accept: Callable[[], Peer]) -> asyncio.Protocol:
+        if self._tls is None:
+            return _Connection(accept)
+        secured = ProgramTls(_Connection(accept), self._tls, None, HANDSHAKE_MS / 1000)
+        self._handshakes[secured.handshake] = secured
+        secured.handshake.add_done_callback(partial(self._end_handshake, accept))
+        return secured
+
+    def _end_handshake(
+        self, accept: Callable[[], Peer], handshake: asyncio.Future[Exception | None]
+    ) -> None:
+        del self._handshakes[handshake]
+        if not handshake.cancelled() and (error := handshake.result()):
+            accept().close(str(error))  # the worker counts it as refused
+
     async def serve(self) -> None:
         """Accept connections."""
         assert self._server is not None
         await self._server.start_serving()
 
     def close(self) -> None:
-        """Stop accepting connections; those that are open stay open."""
+        """Stop accepting connections, and end TLS handshakes; open connections stay open."""
         if self._server is not None:
             self._server.close()
+        for handshake, secured in self._handshakes.items():
+            if not handshake.done():
+                secured.give_up()
 
 
 class _Connection(asyncio.Protocol):

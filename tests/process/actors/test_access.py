@@ -11,7 +11,7 @@ import quorate
 from quorate.actors.core.worker import STRANGERS_MAX
 from quorate.cli.dev_authority import DevAuthority
 from quorate.client.core.actors import wire
-from quorate.protocol.actor_layout import SECRET, Actor, folder_of, partition_of
+from quorate.protocol.actor_layout import SECRET, TLS, Actor, folder_of, partition_of
 from quorate.testing import QuorateServer
 from support.certificates import client_context
 from support.harness import PATIENCE
@@ -171,3 +171,21 @@ def test_calls_over_tls(tmp_path):
 
     with QuorateServer(client_tls_listen=secure, **files) as server:
         run(main(server.hosts))
+
+
+def test_a_failed_tls_handshake_is_counted_and_an_unfinished_one_ends_with_the_worker(hosts):
+    """As for connections without TLS."""
+
+    async def main():
+        async with quorate.connect(hosts) as client:
+            async with worker(client, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)) as it:
+                address = it.address.removeprefix(TLS)
+                reader, writer = await asyncio.open_connection(*address.split(":"))
+                assert await is_closed_after(address, b"plaintext")
+                while not it.core.counts["refused_connections"]:
+                    await asyncio.sleep(0.01)
+            async with asyncio.timeout(wire.HANDSHAKE_MS / 2000):
+                assert await reader.read() == b""
+            writer.close()
+
+    run(main())
