@@ -15,6 +15,7 @@ Invariants:
     * no application data passes before the handshake is done and the certificate is accepted
     * the bytes buffered until then are limited, and so is the handshake's duration
     * input after a close_notify is discarded
+    * a write reaches the socket's transport in one call, since ``pause_writing`` may write too
     * a listener runs one handshake per loop iteration (``Pacer``): each costs about a millisecond,
       and a thousand at once must not delay heartbeats
     * the reason for a refusal is reported once
@@ -40,7 +41,6 @@ _RECORD_BYTES_MAX: Final = 16 << 10
 """A read returns one record at most, and allocates as much as it asks for."""
 _PIECE_BYTES: Final = 32 << 10
 """So much passes through a memory BIO at a time, since one never shrinks."""
-_WRITE_PIECES: Final = 8
 _EARLY_BYTES_MAX: Final = 64 << 10
 _LINGER_SECONDS: Final = 0.5
 _URGENT_STEPS: Final = 3
@@ -436,11 +436,10 @@ class TlsProtocol(asyncio.Protocol):
             while done < len(data):
                 done += self._write_records(data[done : done + _PIECE_BYTES])
                 pieces.append(self._drain())
-                if done == len(data) or len(pieces) == _WRITE_PIECES:
-                    write_one(self._raw, self._descriptor, b"".join(pieces))
-                    pieces.clear()
         except ssl.SSLError as error:
             self._fail(error)
+        else:
+            write_one(self._raw, self._descriptor, b"".join(pieces))
 
     def _flush(self) -> None:
         data = self._drain()
@@ -501,7 +500,7 @@ class ProgramTls(TlsProtocol):
         super().connection_lost(error)
 
     def give_up(self) -> None:
-        """End a dial that was cancelled. The protocol hears of it if it has been connected."""
+        """Abort at any stage. The protocol hears of it if it has been connected."""
         self.handshake.cancel()
         if self._is_connected:
             self._raw.abort()

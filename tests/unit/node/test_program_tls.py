@@ -2,12 +2,14 @@
 
 import asyncio
 import contextlib
+import re
 import socket
 import ssl
 
 import pytest
 
 from quorate.cli.dev_authority import DevAuthority
+from quorate.client.dialling import error_text
 from quorate.client.tls import server_context
 from quorate.transports.dialling import dial
 from quorate.transports.tls import ProgramTls
@@ -158,5 +160,44 @@ def test_a_dial_may_be_cancelled_in_any_iteration(contexts):
             if is_done:
                 return
         raise AssertionError("no dial has finished")
+
+    run(story)
+
+
+def test_what_is_written_during_a_write_follows_it(contexts):
+    """``pause_writing`` starts a turn of the client, which may have more to send."""
+
+    class Nesting(Side):
+        def pause_writing(self):
+            self.transport.write(b"nested")
+
+    async def story():
+        client, server, large = Nesting(), Side(), bytes(12 << 20)
+        async with serving(server, contexts[1]) as address:
+            transport = await dial(client, address, contexts[0], HOST)
+            transport.write(large)
+            await eventually(lambda: len(server.received) > len(large))
+            transport.abort()
+        assert server.received.find(b"nested") == len(large)
+
+    run(story)
+
+
+@pytest.mark.parametrize("answer", [b"", b"HTTP/1.1 400 Bad Request\r\n\r\n"])
+def test_a_port_without_tls_is_named_as_the_cause(contexts, answer):
+    """Such a server closes, or answers in its own protocol."""
+
+    class Plain(Side):
+        def data_received(self, _data):
+            self.transport.write(answer)
+            self.transport.close()
+
+    async def story():
+        loop = asyncio.get_running_loop()
+        with contextlib.closing(await loop.create_server(Plain, HOST, 0)) as server:
+            with pytest.raises(OSError, match=r"closed|SSL") as raised:
+                await dial(Side(), server.sockets[0].getsockname(), contexts[0], HOST)
+            await settle()
+        assert re.search(r"check (that this|the) port", error_text(raised.value))
 
     run(story)
