@@ -14,7 +14,7 @@ from weakref import WeakSet
 
 from quorate.actors.core import registration
 from quorate.actors.core.peer import Peer
-from quorate.actors.core.worker import WorkerCore, WorkerSettings
+from quorate.actors.core.worker import PEERS_MAX, WorkerCore, WorkerSettings
 from quorate.actors.instance import Kind
 from quorate.actors.metrics import METRICS
 from quorate.actors.output import print_if_unhandled
@@ -157,7 +157,7 @@ class Worker:
         host = host_of(self._engine, self._client._root)  # noqa: SLF001
         for kind in self._kinds:
             kind.open(host.caller, self._engine)
-        self.address = await self._port.open(self._accept)
+        self.address = await self._port.open(self._accept, self._count_refusal)
         settings = self._settings._replace(address=self.address)
         core = self.core = WorkerCore(host.caller, self._kinds, settings, self._on_change)
         host.on_closed.append(core.fail)
@@ -210,6 +210,9 @@ class Worker:
 
     def _accept(self) -> Peer:
         return self.core.accept()
+
+    def _count_refusal(self) -> None:
+        self.core.counts["refused_connections"] += 1
 
     async def _spread(self) -> None:
         for kind in self._kinds:
@@ -284,9 +287,9 @@ class _Port:
         ):
             raise UsageError("tls is a server's ssl.SSLContext, with a certificate and its key")
 
-    async def open(self, accept: Callable[[], Peer]) -> str:
+    async def open(self, accept: Callable[[], Peer], on_refusal: Callable[[], None]) -> str:
         """Bind the socket, without accepting connections yet; return the address to advertise."""
-        loop, connect = asyncio.get_running_loop(), partial(self._connect, accept)
+        loop, connect = asyncio.get_running_loop(), partial(self._connect, accept, on_refusal)
         try:
             found = await loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
             # Bind one address: with the port 0, each address of a name would get another port.
@@ -302,20 +305,27 @@ class _Port:
         host, port = self._public[0], self._public[1] or self._server.sockets[0].getsockname()[1]
         return f"{TLS if self._tls else ''}{f'[{host}]' if ':' in host else host}:{port}"
 
-    def _connect(self, accept: Callable[[], Peer]) -> asyncio.Protocol:
+    def _connect(
+        self, accept: Callable[[], Peer], on_refusal: Callable[[], None]
+    ) -> asyncio.Protocol:
+        def end(handshake: asyncio.Future[Exception | None]) -> None:
+            self._handshakes.pop(handshake, None)
+            if handshake.cancelled() or handshake.result():
+                on_refusal()
+
         if self._tls is None:
             return _Connection(accept)
+        if len(self._handshakes) >= PEERS_MAX:
+            self._end_oldest_handshake()
         secured = ProgramTls(_Connection(accept), self._tls, None, HANDSHAKE_MS / 1000)
         self._handshakes[secured.handshake] = secured
-        secured.handshake.add_done_callback(partial(self._end_handshake, accept))
+        secured.handshake.add_done_callback(end)
         return secured
 
-    def _end_handshake(
-        self, accept: Callable[[], Peer], handshake: asyncio.Future[Exception | None]
-    ) -> None:
-        del self._handshakes[handshake]
-        if not handshake.cancelled() and (error := handshake.result()):
-            accept().close(str(error))  # the worker counts it as refused
+    def _end_oldest_handshake(self) -> None:
+        secured = self._handshakes.pop(handshake := next(iter(self._handshakes)))
+        if not (handshake.done() or handshake.get_loop().is_closed()):
+            secured.give_up()
 
     async def serve(self) -> None:
         """Accept connections."""
@@ -326,9 +336,8 @@ class _Port:
         """Stop accepting connections, and end TLS handshakes; open connections stay open."""
         if self._server is not None:
             self._server.close()
-        for handshake, secured in self._handshakes.items():
-            if not handshake.done():
-                secured.give_up()
+        while self._handshakes:
+            self._end_oldest_handshake()
 
 
 class _Connection(asyncio.Protocol):

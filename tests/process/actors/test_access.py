@@ -173,8 +173,11 @@ def test_calls_over_tls(tmp_path):
         run(main(server.hosts))
 
 
-def test_a_failed_tls_handshake_is_counted_and_an_unfinished_one_ends_with_the_worker(hosts):
-    """As for connections without TLS."""
+def test_a_failed_tls_handshake_counts_and_an_unfinished_one_ends_with_the_worker(
+    hosts, monkeypatch
+):
+    """As for connections without TLS. A failed one displaces nobody."""
+    monkeypatch.setattr("quorate.actors.core.worker.WorkerCore.accept", None)
 
     async def main():
         async with quorate.connect(hosts) as client:
@@ -187,5 +190,23 @@ def test_a_failed_tls_handshake_is_counted_and_an_unfinished_one_ends_with_the_w
             async with asyncio.timeout(wire.HANDSHAKE_MS / 2000):
                 assert await reader.read() == b""
             writer.close()
+
+    run(main())
+
+
+def test_the_oldest_tls_handshake_makes_room(hosts, monkeypatch):
+    """Long before its time is over."""
+    monkeypatch.setattr("quorate.actors.serving.PEERS_MAX", 2)
+
+    async def main():
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        async with quorate.connect(hosts) as client, worker(client, tls=tls) as it:
+            address = it.address.removeprefix(TLS).split(":")
+            streams = [await asyncio.open_connection(*address) for _ in range(3)]
+            async with asyncio.timeout(wire.HANDSHAKE_MS / 2000):
+                assert await streams[0][0].read() == b""
+            assert [reader.at_eof() for reader, _ in streams] == [True, False, False]
+            for _, writer in streams:
+                writer.close()
 
     run(main())
