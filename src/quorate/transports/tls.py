@@ -242,7 +242,7 @@ class TlsProtocol(asyncio.Protocol):
         """Send, now if possible."""
         if self._is_closing or not data:  # ``write_one`` asks the raw transport
             return
-        if self._state == _OPEN:
+        if self._state == _OPEN and not self._early_bytes:
             self._encrypt(data)
         elif self._state == _PLAIN:
             write_one(self._raw, self._descriptor, data)
@@ -253,7 +253,10 @@ class TlsProtocol(asyncio.Protocol):
             self._early_bytes += len(data)
 
     def close(self) -> None:
-        """Send close_notify and close once the output is flushed."""
+        """Send close_notify and close once the output is flushed.
+
+        Unread input makes that a reset, which may cost output; ``write_eof`` avoids it.
+        """
         if not self.is_closing():
             self._end_output()
             self._raw.close()
@@ -403,6 +406,8 @@ class TlsProtocol(asyncio.Protocol):
             return
         if self._outgoing.pending:
             self._flush()
+        if self._early_bytes:
+            self._send_early()
         if parts:
             self._inner.data_received(parts[0] if len(parts) == 1 else b"".join(parts))
         if ended and not self._end():
@@ -436,10 +441,13 @@ class TlsProtocol(asyncio.Protocol):
             while done < len(data):
                 done += self._write_records(data[done : done + _PIECE_BYTES])
                 pieces.append(self._drain())
+        except ssl.SSLWantReadError:  # a proxy renegotiates TLS 1.2
+            pieces.append(self._drain())
+            self._early, self._early_bytes = [data[done:]], len(data) - done
         except ssl.SSLError as error:
             self._fail(error)
-        else:
-            write_one(self._raw, self._descriptor, b"".join(pieces))
+            return
+        write_one(self._raw, self._descriptor, b"".join(pieces))
 
     def _flush(self) -> None:
         data = self._drain()
@@ -472,6 +480,8 @@ class ProgramTls(TlsProtocol):
         """The descriptor stays unknown, since Windows cannot write to it."""
         self._is_connected = True
         limit_reads(self._raw)
+        if self.handshake.cancelled():
+            self._raw.abort()
 
     def _on_secured(self) -> None:
         if self.handshake.cancelled():
