@@ -49,7 +49,7 @@ class TcpStack:
         listener = self._listeners[host, port] = Listener(self, accept)
         return listener
 
-    async def _connect(self, make_protocol: Any, host: str, port: int, **_: object) -> None:
+    async def _connect(self, make_protocol: Any, host: str, port: int) -> tuple[Side, Any]:
         await asyncio.sleep(DIAL_US / 1e6)
         while (listener := self._listeners.get((host, port))) and (
             silent_us := listener.stack.answers_from_us - self.world.now_us
@@ -61,6 +61,7 @@ class TcpStack:
         own.other, other.other, own.has_dialled = other, own, True
         listener.stack.loop.call_soon(other.protocol.connection_made, other)
         own.protocol.connection_made(own)
+        return own, own.protocol
 
     def strike(self, fault: str, until_us: int) -> None:
         """Let a fault hit the connections that this process has opened."""
