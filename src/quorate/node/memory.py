@@ -123,11 +123,11 @@ def giving_back(
     loop = asyncio.get_running_loop()
     trimmed_bytes = size_bytes()
     trimmed_zxid = seen_zxid = rested_zxid = zxid()
-    due = loop.time() + TRIM_SECONDS
+    due, last_seconds = loop.time() + TRIM_SECONDS, 0.0
     timer: asyncio.TimerHandle
 
     def check() -> None:
-        nonlocal timer, trimmed_bytes, trimmed_zxid, seen_zxid, rested_zxid, due
+        nonlocal timer, trimmed_bytes, trimmed_zxid, seen_zxid, rested_zxid, due, last_seconds
         timer = loop.call_later(TRIM_CHECK_SECONDS, check)
         now_bytes = size_bytes()
         is_resting, seen_zxid = zxid() == seen_zxid and not is_saving(), zxid()
@@ -140,7 +140,10 @@ def giving_back(
         begin = time.thread_time()
         trim()
         trimmed_zxid = seen_zxid
-        due = loop.time() + max(TRIM_SECONDS, TRIM_TIME_SHARE * (time.thread_time() - begin))
+        seconds = time.thread_time() - begin
+        # One slow trim, as on a stalled virtual machine, must not suspend trims for minutes.
+        due = loop.time() + max(TRIM_SECONDS, TRIM_TIME_SHARE * min(seconds, last_seconds))
+        last_seconds = seconds
 
     timer = loop.call_later(TRIM_CHECK_SECONDS, check)
     try:

@@ -193,9 +193,9 @@ def test_memory_goes_back_once_when_many_writes_and_their_snapshot_have_ended(mo
     assert trimmed == [5]
 
 
-@pytest.mark.parametrize(("share", "expected"), [(0, [3, 4, 6]), (10**12, [3])])
+@pytest.mark.parametrize(("share", "expected"), [(0, [3, 4, 6]), (10**12, [3, 4])])
 def test_a_node_that_never_rests_gives_memory_back_too(monkeypatch, share, expected) -> None:
-    """Only after writes, and more rarely if it takes long."""
+    """Only after writes, and more rarely if it takes long twice in a row."""
     zxids, seen, trimmed = [0, 0, 1, 2, 2, 3, 3], [], []
 
     def size_bytes() -> int:
