@@ -170,6 +170,9 @@ class Incidents:
                 group = site.group(near.group)
                 site.quorate("running", "cluster transfer {}", near.own["id"], admin=group)
             self._range_move()()  # which their supervisors see
+        for _ in site.groups:  # a node starts a runner when it first meets an object
+            self._move_away("/shop/till")
+            wait_for_work(site, without=["job"])
 
     def reverted_volume(self) -> None:
         """A host's volume goes back to a snapshot, perhaps one from before its last start."""
@@ -226,12 +229,14 @@ class Incidents:
 
     def moves(self) -> None:
         """Only a feed may notice them. kazoo's paths stay."""
-        site, rng, self.excused = self.site, self.rng, ("Reset",)
+        self.excused = ("Reset",)
         for team in TEAMS:
-            path = f"/{team}/{rng.choice(MOVABLE)}"
-            [to] = {*site.groups} - {procedures.owner(site, path)}
-            site.quorate("groups", "groups move {} --to {}", path, to)
+            self._move_away(f"/{team}/{self.rng.choice(MOVABLE)}")
             self._range_move()()
+
+    def _move_away(self, path: str) -> None:
+        [to] = {*self.site.groups} - {procedures.owner(self.site, path)}
+        self.site.quorate("groups", "groups move {} --to {}", path, to)
 
     def new_certificates(self) -> None:
         """Under a new CA. No program may notice."""
