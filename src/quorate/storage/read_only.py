@@ -26,21 +26,26 @@ class ReadOnlyDisk:
         path: a data directory.
         may_be_used: accept the directory of a running node. Only files that are replaced as a
             whole can be read then, as the identity is.
+        may_be_missing: it counts as empty while it does not exist, as a node's archive does.
 
     Raises:
         UsageError: it is not a directory, or a node is using it now.
     """
 
-    def __init__(self, path: Path, *, may_be_used: bool = False) -> None:
+    def __init__(
+        self, path: Path, *, may_be_used: bool = False, may_be_missing: bool = False
+    ) -> None:
         require_posix("a data directory")
-        self.path = path
-        if not path.is_dir():
+        self.path, self._may_be_missing = path, may_be_missing
+        if not (may_be_missing or path.is_dir()):
             raise UsageError(f"{path} is not a directory; name a node's data directory or a copy")
         if not may_be_used:
             _refuse_if_used(path)
 
     def names(self) -> list[str]:
         """All file names, sorted, except LOCK and names that a node never creates."""
+        if self._may_be_missing and not self.path.is_dir():
+            return []
         found = [item.name for item in self.path.iterdir() if item.is_file()]
         return sorted(name for name in found if name != LOCK_NAME and NAME_PATTERN.fullmatch(name))
 

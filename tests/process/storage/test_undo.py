@@ -9,6 +9,8 @@ import pytest
 import quorate
 from quorate import CREATOR_ACL, OPEN_ACL, AclEntry, Permission
 from quorate.cli.importing.copier import concurrently
+from quorate.cli.progress import Progress
+from quorate.cli.snapshot.past import Past
 from quorate.objects.shipped import Counter
 from support import shop
 from support.groups import Groups
@@ -131,3 +133,22 @@ def test_ten_thousand_znodes_come_back_under_load(tmp_path, has_groups):
         service.start()
         nodes = service.nodes if has_groups else list(service.nodes.values())
         asyncio.run(story(service.servers, nodes, tmp_path, has_groups=has_groups))
+
+
+def test_a_reader_follows_the_log_into_an_archive_that_is_made_meanwhile(tmp_path):
+    """A node makes that folder when it archives its first segment."""
+
+    async def archive(node):
+        async with quorate.connect(node.server) as client:
+            await client.create("/near")
+            await archive_the_log(client, node)
+
+    with SteadyCluster(tmp_path, 1, [*OPTIONS]) as cluster:
+        cluster.start()
+        node = cluster.leader()
+        assert not (node.data / "archive").exists()
+        history = Past(node.data, None, "", "", Progress(quiet=True)).history
+        entries = [*history.entries(0)]
+        asyncio.run(archive(node))
+        assert entries
+        assert [*history.entries(0)] == entries

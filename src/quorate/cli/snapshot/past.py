@@ -117,10 +117,9 @@ class Past:
         self.backup = None if backup is None else self._open_backup(backup)
         self._snapshots = SnapshotStore(disk, identity.files_id, StorageSettings())
         self._applied = {(index, epoch) for index, epoch, _ in self._snapshots.candidates()}
-        archive = directory / ARCHIVE_NAME
         self.history = History(
             disk,
-            ReadOnlyDisk(archive, may_be_used=True) if archive.is_dir() else None,
+            ReadOnlyDisk(directory / ARCHIVE_NAME, may_be_used=True, may_be_missing=True),
             Stamp(identity.files_id, identity.directory_id, identity.node_id),
             self._commit_in,
         )
