@@ -3,10 +3,13 @@
 import asyncio
 import shutil
 import subprocess
+from unittest.mock import Mock
 
 import pytest
 
 from quorate.cli.dev_authority import DevAuthority
+from quorate.client.sync.link import SocketLink
+from quorate.client.sync.loop_thread import LoopThread
 from quorate.transports.dialling import dial
 from support.certificates import client_context
 from support.harness import PATIENCE, wait_until
@@ -17,37 +20,78 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("openssl"), reason="needs the program openssl"),
 ]
 
+LINES = [b"line %d\n" % number for number in range(3)]
 
-def test_what_is_written_during_a_renegotiation_arrives_in_order(tmp_path):
+
+class Proxy:
     """``s_server`` renegotiates at the input ``r``, and prints what it receives."""
-    authority, [port], output = DevAuthority(tmp_path / "certs"), free_ports(1), tmp_path / "output"
-    pair, lines = authority.node(1), [b"line %d\n" % number for number in range(3)]
-    command = ["openssl", "s_server", "-tls1_2", "-accept", f"{HOST}:{port}"]
-    command += ["-cert", pair.cert, "-key", pair.key]
 
-    async def shown(text):
-        await asyncio.to_thread(wait_until, lambda: text in output.read_bytes(), PATIENCE, text)
+    def __init__(self, directory):
+        authority, [port] = DevAuthority(directory / "certs"), free_ports(1)
+        self.address, self.context = (HOST, port), client_context(authority, None)
+        self._output, pair = directory / "output", authority.node(1)
+        command = ["openssl", "s_server", "-tls1_2", "-accept", f"{HOST}:{port}"]
+        command += ["-cert", pair.cert, "-key", pair.key]
+        with self._output.open("wb") as file:
+            self.process = subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=file)
 
+    def wait_for(self, text):
+        wait_until(lambda: text in self._output.read_bytes(), PATIENCE, text[:50])
+
+    def renegotiate(self):
+        self.wait_for(b"CIPHER is")
+        self.process.stdin.write(b"r\n")
+
+
+@pytest.fixture
+def proxy(tmp_path):
+    started = Proxy(tmp_path)
+    with started.process:
+        try:
+            started.wait_for(b"ACCEPT")
+            yield started
+        finally:
+            started.process.kill()
+
+
+def test_what_is_written_during_a_renegotiation_arrives_in_order(proxy):
     async def main():
-        await shown(b"ACCEPT")
-        context = client_context(authority, None)
-        transport = await dial(asyncio.Protocol(), (HOST, port), context, HOST)
-        await shown(b"CIPHER is")
-        server.stdin.write(b"r\n")
+        transport = await dial(asyncio.Protocol(), proxy.address, proxy.context, HOST)
+        await asyncio.to_thread(proxy.renegotiate)
         async with asyncio.timeout(PATIENCE):
             while transport.get_extra_info("peercert"):  # none during a handshake
                 await asyncio.sleep(0)
-        for line in lines:
+        for line in LINES:
             transport.write(line)
         assert not transport.is_closing()
-        await shown(b"".join(lines))
+        await asyncio.to_thread(proxy.wait_for, b"".join(LINES))
         transport.abort()
 
-    with (
-        output.open("wb") as file,
-        subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=file) as server,
-    ):
-        try:
-            asyncio.run(main())
-        finally:
-            server.kill()
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("copies", "congestion"), [(1, []), (10_000, [True, False])])
+def test_so_does_what_the_blocking_client_writes(proxy, copies, congestion):
+    driver, loop = Mock(tls=proxy.context, open_socket=None), LoopThread(lambda _: None)
+    parts, link = [line * copies for line in LINES], SocketLink(driver, loop, proxy.address)
+
+    def write_after_the_request_to_renegotiate():
+        loop.readers[link.descriptor] = link.read
+        link.read()
+        for part in parts:
+            link.write(part)
+
+    def reported():
+        return [call.kwargs["congested"] for call in driver.on_congested.call_args_list]
+
+    try:
+        loop.wakeup.wake()
+        wait_until(lambda: driver.on_opened.called, PATIENCE, "a connection")
+        loop.readers[link.descriptor] = write_after_the_request_to_renegotiate
+        proxy.renegotiate()
+        proxy.wait_for(b"".join(parts))
+        wait_until(lambda: reported() == congestion, PATIENCE, "the end of the congestion")
+        assert link.idle_wire is None  # a calling thread could not tell whether it has written
+    finally:
+        loop.call_soon_threadsafe(link.abort)
+        loop.release()

@@ -56,6 +56,7 @@ class SocketLink:
         self._tls: ssl.SSLObject | None = None
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._unsent = bytearray()
+        self._held = bytearray()  # not encrypted yet, since a proxy renegotiates TLS 1.2
         self._is_congested = self._is_closed_by_node = False
         self._dialling = Task(loop, self._dial(endpoint))
         loop.call_soon(self._dialling.step)
@@ -89,13 +90,12 @@ class SocketLink:
         if self._written:
             assert data.startswith(self._written)
             data, self._written = data[len(self._written) :], b""
-        if self._tls is not None and self._socket is not None and data:
-            try:  # noqa: SIM105 - ``suppress`` costs three calls
-                self._tls.write(data)
-            except ssl.SSLError:
-                pass  # the reading side reports it
-            data = self._outgoing.read()
-        self._send(data)
+        if self._tls is None:
+            self._send(data)
+        elif self._held:
+            self._hold(data)
+        elif data:
+            self._encrypt(self._tls, data)
 
     def abort(self) -> None:
         """Close the connection and discard unsent bytes, or cancel the attempt to connect."""
@@ -227,6 +227,7 @@ class SocketLink:
             sock, self._socket, self.descriptor = self._socket, None, -1
             self._wire = None
             self._unsent.clear()
+            self._held.clear()
             sock.close()
 
     # ---- bytes ---------------------------------------------------------------------------------
@@ -253,6 +254,21 @@ class SocketLink:
         else:
             self._decrypt(self._tls, data)
 
+    def _encrypt(self, tls: ssl.SSLObject, data: bytes) -> None:
+        if self._socket is None:
+            return
+        try:
+            tls.write(data)
+        except ssl.SSLWantReadError:
+            self._hold(data)
+        except ssl.SSLError as error:
+            self._lose_soon(error)
+        self._send(self._outgoing.read())
+
+    def _hold(self, data: bytes) -> None:
+        self._held += data
+        self._note_congestion()
+
     def _decrypt(self, tls: ssl.SSLObject, data: bytes) -> None:
         if self._socket is None:
             return
@@ -270,6 +286,10 @@ class SocketLink:
             failure = None if isinstance(error, ssl.SSLZeroReturnError) else error
         if self._outgoing.pending:
             self._send(self._outgoing.read())
+        if self._held and not is_over:
+            held = bytes(self._held)
+            self._held.clear()
+            self._encrypt(tls, held)
         if parts:
             self._driver.on_data(self, b"".join(parts))
         if is_over:
@@ -284,6 +304,11 @@ class SocketLink:
             return
         reason = CLOSED_BY_NODE if error is None else str(error)
         self._driver.on_closed(self, reason, by_node=error is None)
+
+    def _lose_soon(self, error: OSError) -> None:
+        """Close after a failed write; the driver hears of it once its call has returned."""
+        self._close()  # a read would now find only the end of the stream
+        self._loop.call_soon(partial(self.lose, error))
 
     def _send(self, data: bytes) -> None:
         if data and self._socket is not None:
@@ -303,8 +328,7 @@ class SocketLink:
             pass
         except OSError as error:
             if self._loop.readers.get(self.descriptor) == self.read:
-                self._close()  # a read would now find only the end of the stream
-                self._loop.call_soon(partial(self.lose, error))
+                self._lose_soon(error)
                 return
             self._unsent.clear()  # the TLS handshake will fail at its next read
         if self._unsent:
@@ -316,7 +340,7 @@ class SocketLink:
 
     def _note_congestion(self) -> None:
         limit_bytes = _CONGESTED_BYTES // 4 if self._is_congested else _CONGESTED_BYTES
-        is_congested = len(self._unsent) > limit_bytes
+        is_congested = len(self._unsent) + len(self._held) > limit_bytes
         if is_congested != self._is_congested:
             self._is_congested = is_congested
             self._loop.call_soon(partial(self._driver.on_congested, self, congested=is_congested))

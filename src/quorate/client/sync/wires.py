@@ -168,11 +168,15 @@ class TlsWire(Wire):
 
     @staticmethod
     def suits(tls: ssl.SSLObject) -> bool:
-        """Whether the program's context has added no code to reads and writes."""
+        """Whether every write is encrypted at once, and the program's context adds no code to I/O.
+
+        Before TLS 1.3, a write may have to wait for a renegotiation.
+        """
         methods = [getattr(each, "__func__", None) for each in (tls.read, tls.write)]
         inner_read = getattr(getattr(tls, "_sslobj", None), "read", None)
         return (
-            methods == [ssl.SSLObject.read, ssl.SSLObject.write]
+            tls.version() == "TLSv1.3"
+            and methods == [ssl.SSLObject.read, ssl.SSLObject.write]
             and isinstance(inner_read, BuiltinFunctionType)
             and getattr(tls.context, "_msg_callback", None) is None
         )
