@@ -38,7 +38,7 @@ def write_one(transport: asyncio.Transport, descriptor: int, data: bytes) -> Non
         if sent == len(data):
             return
         data = data[sent:]
-    transport.write(data)  # before Python 3.12.9, ``writelines`` never pauses the protocol
+    transport.write(data)
 
 
 def write_now(transport: asyncio.Transport, descriptor: int, parts: list[bytes]) -> None:
@@ -52,15 +52,14 @@ def write_now(transport: asyncio.Transport, descriptor: int, parts: list[bytes])
         return
     if transport.is_closing():
         return
+    sent = 0
     if descriptor >= 0 and transport.get_write_buffer_size() == 0:
         try:
             sent = os.writev(descriptor, parts)
         except OSError:
             sent = 0
-        if sent == size:
-            return
-        parts = [b"".join(parts)[sent:]]
-    transport.writelines(parts)
+    if sent < size:  # ``writelines`` may never pause the protocol (CVE-2024-12254)
+        transport.write(b"".join(parts)[sent:])
 
 
 def descriptor_of(transport: asyncio.Transport) -> int:
