@@ -7,6 +7,7 @@ import _thread
 import signal
 import socket
 import ssl
+import weakref
 import threading
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -199,3 +200,15 @@ def test_a_programs_own_reads_and_writes_are_not_bypassed(contexts, monkeypatch)
         monkeypatch.setattr(contexts[0], "sslobject_class", own)
         with connected(contexts) as ends:
             assert (ends.link.idle_wire is not None) is is_lent
+
+
+def test_a_closed_link_frees_its_tls_and_passes_no_records_on(contexts):
+    """Each change of a password ends a trial session, which keeps its link for a long time."""
+    with connected(contexts) as ends:
+        tls = weakref.ref(ends.link._tls)
+        ends.link.abort()
+        assert tls() is None
+        ends.link.resume_reading(wires.Progress(b"", b"", b"", [ends.records(REPLY)], None))
+        ends.link.write(b"secret")
+        ends.driver.on_data.assert_not_called()
+        assert ends.socket.recv(100) == b""

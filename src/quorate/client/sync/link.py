@@ -57,7 +57,7 @@ class SocketLink:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._unsent = bytearray()
         self._held = bytearray()  # not encrypted yet, since a proxy renegotiates TLS 1.2
-        self._is_congested = self._is_closed_by_node = False
+        self._is_plain = self._is_congested = self._is_closed_by_node = False
         self._dialling = Task(loop, self._dial(endpoint))
         loop.call_soon(self._dialling.step)
 
@@ -90,11 +90,11 @@ class SocketLink:
         if self._written:
             assert data.startswith(self._written)
             data, self._written = data[len(self._written) :], b""
-        if self._tls is None:
+        if self._is_plain:
             self._send(data)
         elif self._held:
             self._hold(data)
-        elif data:
+        elif self._tls is not None and data:
             self._encrypt(self._tls, data)
 
     def abort(self) -> None:
@@ -187,7 +187,6 @@ class SocketLink:
 
     async def _shake_hands(self, context: ssl.SSLContext, host: str) -> None:
         assert self._socket is not None
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         tls = self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         while True:
             try:
@@ -213,7 +212,8 @@ class SocketLink:
         return sock
 
     def _open(self) -> None:
-        if IS_POSIX and self._tls is None:
+        self._is_plain = self._tls is None
+        if IS_POSIX and self._is_plain:
             self._wire = Wire(self.descriptor)
         elif IS_POSIX and self._tls is not None and TlsWire.suits(self._tls):
             self._wire = TlsWire(self.descriptor, self._tls, self._incoming, self._outgoing)
@@ -225,7 +225,9 @@ class SocketLink:
             self._loop.readers.pop(self.descriptor, None)
             self._loop.writers.pop(self.descriptor, None)
             sock, self._socket, self.descriptor = self._socket, None, -1
-            self._wire = None
+            # An ended session keeps its link until the cycle collector runs, and TLS takes 50 KB.
+            self._wire = self._tls = None
+            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
             self._unsent.clear()
             self._held.clear()
             sock.close()
@@ -249,14 +251,12 @@ class SocketLink:
         """Pass received bytes to the driver, decrypted if need be; no bytes mean end of stream."""
         if not data:
             self.lose(None)
-        elif self._tls is None:
+        elif self._is_plain:
             self._driver.on_data(self, data)
-        else:
+        elif self._tls is not None:
             self._decrypt(self._tls, data)
 
     def _encrypt(self, tls: ssl.SSLObject, data: bytes) -> None:
-        if self._socket is None:
-            return
         try:
             tls.write(data)
         except ssl.SSLWantReadError:
@@ -270,8 +270,6 @@ class SocketLink:
         self._note_congestion()
 
     def _decrypt(self, tls: ssl.SSLObject, data: bytes) -> None:
-        if self._socket is None:
-            return
         self._incoming.write(data)
         parts, is_over, failure = [], True, None
         try:

@@ -143,6 +143,7 @@ class Task:
     def step(self) -> None:
         """Run the coroutine until it awaits a pending future or ends."""
         must_cancel, self._must_cancel = self._must_cancel, False
+        self._awaited = None  # it refers to this task
         try:
             awaited = self._steps.throw(Cancelled()) if must_cancel else self._steps.send(None)
         except StopIteration as end:
