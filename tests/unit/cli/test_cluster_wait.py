@@ -69,8 +69,9 @@ class Told:
 def seconds(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """How long everything slept."""
     slept = [100.0]
-    monkeypatch.setattr(wait, "monotonic", lambda: sum(slept))
-    monkeypatch.setattr(wait, "sleep", slept.append)
+    for command in (wait, show):
+        monkeypatch.setattr(command, "monotonic", lambda: sum(slept))
+        monkeypatch.setattr(command, "sleep", slept.append)
     return slept
 
 
@@ -197,6 +198,27 @@ def test_status_with_strict(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(show, "Cluster", lambda _, page=page: Told(page))
         assert CliRunner().invoke(cli, ["cluster", "status", "--strict"]).exit_code == code
         assert CliRunner().invoke(cli, ["cluster", "status"]).exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("known_ms", "weak_looks", "told"),
+    [
+        ([10], 3, "1 more failure"),
+        ([], 3, "1 more failure"),
+        ([10], 100, "no more failure"),
+        ([2000], 1, "no more failure"),
+        ([60_000, 10], 1, "no more failure"),
+    ],
+)
+def test_status_lets_a_cluster_that_has_just_started_link_up(
+    monkeypatch, seconds, known_ms, weak_looks, told
+):
+    """Scripts start all nodes, and read the first status that has a leader. A failover is news."""
+    leaders = [{"leader": 1, "epoch": 1, "since_ms": 90_000 - each} for each in known_ms]
+    nodes = {"a:1": node_page(1, leaders=leaders, date_ms=90_000)}
+    cluster = Told(*[leaders_page(3)] * weak_looks, leaders_page(), nodes=nodes)
+    monkeypatch.setattr(show, "Cluster", lambda _: cluster)
+    assert f"tolerates {told}" in CliRunner().invoke(cli, ["cluster", "status"]).output
 
 
 def test_reports_from_before_its_start_prove_nothing(

@@ -13,6 +13,8 @@ from quorate.cli import messages
 from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
 from quorate.node.admin.explanations import distinct, name_nodes, warnings
 
+FORMING_SECONDS = 2.0
+
 
 def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
     """Merge the nodes' ``/status`` pages, keyed by admin address, into the leader's view."""
@@ -58,6 +60,23 @@ def second_hand(pages: Mapping[str, Page], reason: str) -> ClusterView | None:
             unasked = f"node {page['node_id']} repeats this; the leader gave no details: {reason}"
             return replace(view, notes=[*view.reasons, *warnings(page), unasked])
     return None
+
+
+def is_forming(view: ClusterView, pages: Mapping[str, Page]) -> bool:
+    """Whether the cluster may tolerate less than it could only because it has just been started.
+
+    The first majority elects a leader at once, while the other nodes still start and dial.
+    """
+    is_weak = view.failures_tolerated < view.tolerated_when_whole
+    return is_weak and bool(pages) and all(map(_has_just_started, pages.values()))
+
+
+def _has_just_started(page: Page) -> bool:
+    """Whether a node has known a leader for only a moment, if at all; an old release is silent."""
+    if "leaders" not in page:
+        return False
+    known_ms = [page["date_ms"] - each["since_ms"] for each in page["leaders"] if each["leader"]]
+    return max(known_ms, default=0) < 1000 * FORMING_SECONDS
 
 
 def differences(settings: Mapping[int, Mapping[str, str]]) -> dict[str, dict[str, list[int]]]:

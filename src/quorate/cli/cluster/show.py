@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from time import monotonic, sleep
 from typing import Any
 
 import click
 
 from quorate.cli.cluster.api import Cluster, admin_option
-from quorate.cli.cluster.nodes import complete, second_hand
+from quorate.cli.cluster.nodes import FORMING_SECONDS, complete, is_forming, second_hand
 from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.messages import Leaderless, no_quorum
@@ -16,6 +17,7 @@ from quorate.errors import NoQuorum
 from quorate.node.admin.explanations import missing_links, missing_voters
 from quorate.replication.health import JUST_STARTED
 
+_POLL_SECONDS = 0.05
 _COLOURS = {
     **dict.fromkeys(("leads", "in step"), "green"),
     **dict.fromkeys(("no answer", *CONDITIONS.values()), "red"),
@@ -32,17 +34,11 @@ def status(strict: bool, admin: str, as_json: bool) -> None:
     Says why fewer are tolerated than could be, and without a quorum, who is missing. For the nodes
     in --admin, also reports settings that differ. Exits with 0 when a quorum serves, else with 1.
     """
-    cluster = Cluster(admin)
-    view: ClusterView | None
-    try:
-        view = complete(describe(cluster.page()), cluster.pages())
-    except NoQuorum as error:
-        pages = cluster.pages()
-        view = second_hand(pages, str(error))
-        if view is None:
-            asked = {str(address): pages.get(str(address)) for address in cluster.addresses}
-            _show_without_leader(asked, str(error), as_json=as_json)
-            raise SystemExit(1) from None
+    cluster, deadline = Cluster(admin), monotonic() + FORMING_SECONDS
+    view, pages = _look(cluster, as_json=as_json)
+    while is_forming(view, pages) and monotonic() < deadline:
+        sleep(_POLL_SECONDS)
+        view, pages = _look(cluster, as_json=as_json)
     if as_json:
         print_json(view.to_json())
     else:
@@ -69,6 +65,20 @@ def members(admin: str, as_json: bool) -> None:
         print_json(view.to_json()["members"])
     else:
         _show_table(view, addresses=True)
+
+
+def _look(cluster: Cluster, *, as_json: bool) -> tuple[ClusterView, dict[str, Page]]:
+    """The view and the nodes' own pages. Without a leader, print why and exit."""
+    try:
+        view, pages = describe(cluster.page()), cluster.pages()
+    except NoQuorum as error:
+        pages = cluster.pages()
+        if repeated := second_hand(pages, str(error)):
+            return repeated, pages
+        asked = {str(address): pages.get(str(address)) for address in cluster.addresses}
+        _show_without_leader(asked, str(error), as_json=as_json)
+        raise SystemExit(1) from None
+    return complete(view, pages), pages
 
 
 def _show_table(view: ClusterView, *, addresses: bool) -> None:
