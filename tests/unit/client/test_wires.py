@@ -7,8 +7,8 @@ import _thread
 import signal
 import socket
 import ssl
-import weakref
 import threading
+import weakref
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
