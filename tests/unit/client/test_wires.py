@@ -22,7 +22,7 @@ from quorate.client.sync import wires
 from quorate.client.sync.link import SocketLink
 from quorate.client.sync.wires import Steps, TlsWire
 from quorate.protocol.jute import encode_buffer
-from support.certificates import client_context
+from support.certificates import BOTH, client_context
 from support.mutants import catches
 
 REPLY, LARGE = encode_buffer(b"\xff" * 40), encode_buffer(b"\xff" * 40_000)
@@ -212,3 +212,33 @@ def test_a_closed_link_frees_its_tls_and_passes_no_records_on(contexts):
         ends.link.write(b"secret")
         ends.driver.on_data.assert_not_called()
         assert ends.socket.recv(100) == b""
+
+
+def counts_every_write_as_encrypted(patches):
+    original = patches.put(TlsWire, "_progress", lambda *a: original(*a)._replace(written=b"first"))
+
+
+@catches(counts_every_write_as_encrypted)
+def test_requests_wait_for_the_rest_of_a_ticket(tmp_path):
+    """A ticket contains the client's certificate, so it may span records."""
+    authority = DevAuthority(tmp_path / "certs")
+    names = [f"host-{number}.of-a-long-list.example.org" for number in range(560)]
+    node, pair = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), authority.node(1)
+    node.load_cert_chain(pair.cert, pair.key)
+    node.load_verify_locations(authority.own.cert)
+    node.verify_mode = ssl.CERT_REQUIRED
+    ours = client_context(authority, authority.issue("large", names, [], BOTH, 1))
+    for point in count():
+        with connected((ours, node)) as ends:
+            tickets = ends.records()
+            cut = 5 + int.from_bytes(tickets[3:5])
+            ends.socket.sendall(tickets[:cut])
+            ends.link.read()
+            is_reached = round_trip(ends, b"first", [], point // 2, raises=point % 2)
+            assert ends.link.idle_wire is None
+            ends.link.write(b"second")
+            ends.socket.sendall(tickets[cut:])
+            ends.link.read()
+            assert ends.asked() == b"firstsecond"
+        if not is_reached:
+            break

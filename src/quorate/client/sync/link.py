@@ -56,7 +56,7 @@ class SocketLink:
         self._tls: ssl.SSLObject | None = None
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._unsent = bytearray()
-        self._held = bytearray()  # not encrypted yet, since a proxy renegotiates TLS 1.2
+        self._held = bytearray()  # not encrypted yet: TLS waits for a proxy's handshake messages
         self._is_plain = self._is_congested = self._is_closed_by_node = False
         self._dialling = Task(loop, self._dial(endpoint))
         loop.call_soon(self._dialling.step)
@@ -64,7 +64,7 @@ class SocketLink:
     @property
     def idle_wire(self) -> Wire | None:
         """The connection for calling threads, if they can use it and no bytes wait to be sent."""
-        return None if self._unsent else self._wire
+        return None if self._unsent or self._held else self._wire
 
     def resume_writing(self, progress: Progress) -> None:
         """Go on where a calling thread has stopped. The next ``write`` must repeat its request."""

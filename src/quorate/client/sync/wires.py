@@ -8,7 +8,8 @@ learns from the recorded steps how far it got.
 The ``read`` and ``write`` of ``_ssl`` are an exception: they run pending handlers themselves, after
 OpenSSL has returned. Their result may then be late or lost, so nothing depends on it:
 
-    * ``write`` encrypts everything, and leaves it in the outgoing buffer.
+    * ``write`` encrypts everything and leaves it in the outgoing buffer, or else leaves nothing
+      there, as while a half of a session ticket has arrived.
     * ``read`` fills a buffer that the step has recorded. It first gets one byte of a record, in
       place of a byte with which no frame begins. It then gets the rest, whose size OpenSSL has told
       by then. So a caller leaves a frame that spans records (16 KiB) to the client's thread.
@@ -164,13 +165,14 @@ class TlsWire(Wire):
         super().__init__(descriptor)
         inner = tls._sslobj  # noqa: SLF001 - the methods of ``SSLObject`` are Python code
         self._encrypt, self._decrypt, self._count = inner.write, inner.read, inner.pending
-        self._drain, self._feed, self._incoming = outgoing.read, incoming.write, incoming
+        self._drain, self._feed = outgoing.read, incoming.write
+        self._incoming, self._outgoing = incoming, outgoing
 
     @staticmethod
     def suits(tls: ssl.SSLObject) -> bool:
-        """Whether every write is encrypted at once, and the program's context adds no code to I/O.
+        """Whether the program's context has added no code to I/O, and there is no renegotiation.
 
-        Before TLS 1.3, a write may have to wait for a renegotiation.
+        In one, a write that encrypts nothing could fill the outgoing buffer all the same.
         """
         methods = [getattr(each, "__func__", None) for each in (tls.read, tls.write)]
         inner_read = getattr(getattr(tls, "_sslobj", None), "read", None)
@@ -215,7 +217,8 @@ class TlsWire(Wire):
         former = None
         for function, arguments, result in steps:
             if function is self._encrypt:
-                written = arguments[0]
+                is_encrypted = result[0] if result else self._outgoing.pending
+                written = arguments[0] if is_encrypted else b""
             elif function is self._drain:
                 records = b"".join(result)
             elif function is self._feed:
