@@ -9,11 +9,12 @@ Invariant: no content, file name or modification time changes.
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 from quorate.errors import DiskFailed, UsageError
 from quorate.platforms import IS_POSIX, require_posix
-from quorate.storage.real_disk import LOCK_NAME, NAME_PATTERN, RealFile, RealFolder
+from quorate.storage.real_disk import LOCK_NAME, NAME_PATTERN, RealFile, RealFolder, failing
 
 if IS_POSIX:  # commands that also work on Windows import this module
     import fcntl
@@ -84,6 +85,35 @@ class ReadOnlyDisk:
     def free_bytes(self) -> int:
         """Refuse."""
         raise AssertionError("the directory is read-only")
+
+
+class HeldFiles(ReadOnlyDisk):
+    """The files that now have a name of this form. They stay readable if the node removes them."""
+
+    def __init__(self, path: Path, form: re.Pattern[str]) -> None:
+        super().__init__(path, may_be_used=True)
+        self._held: dict[str, RealFile] = {}
+        for name in filter(form.fullmatch, super().names()):
+            try:
+                self._held[name] = super().open(name)
+            except DiskFailed:
+                if name in super().names():  # else the node has just removed it
+                    raise
+
+    def names(self) -> list[str]:
+        """Those of the held files, sorted."""
+        return list(self._held)
+
+    def open(self, name: str, *, create: bool = False) -> RealFile:
+        """Open a held file once more."""
+        assert not create, "the directory is read-only"
+        with failing("open", name):
+            return RealFile(os.dup(self._held[name].descriptor), name)
+
+    def close(self) -> None:
+        """Let go of the files."""
+        while self._held:
+            self._held.popitem()[1].close()
 
 
 def _refuse_if_used(path: Path) -> None:

@@ -152,3 +152,26 @@ def test_a_reader_follows_the_log_into_an_archive_that_is_made_meanwhile(tmp_pat
         asyncio.run(archive(node))
         assert entries
         assert [*history.entries(0)] == entries
+
+
+def test_a_reader_keeps_the_snapshots_that_the_node_replaces_meanwhile(tmp_path):
+    """The newer ones lie beyond the log that it has surveyed."""
+
+    def take_snapshots(node):
+        with quorate.connect_sync(node.server) as client:
+            for _ in range(3):
+                client.create("/n-", sequential=True)
+                node.post("/snapshot")
+
+    with SteadyCluster(tmp_path, 1, [*OPTIONS]) as cluster:
+        cluster.start()
+        node = cluster.leader()
+        take_snapshots(node)
+        before = {str(path) for path in node.data.glob("snapshot-*.q")}
+        past = Past(node.data, None, "", "", Progress(quiet=True))
+        take_snapshots(node)
+        _, *bases = past.own_bases()
+        assert before
+        assert before.isdisjoint(map(str, node.data.iterdir()))
+        assert {base.name for base in bases} == before
+        assert all(b"".join(base.chunks()) for base in bases)

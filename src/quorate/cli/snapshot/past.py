@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -16,7 +17,7 @@ from quorate.cli.options import naming
 from quorate.cli.progress import Progress
 from quorate.cli.snapshot import bundle
 from quorate.consensus.entry import ANY_INDEX, Entry
-from quorate.errors import CorruptData, DiskFailed, StorageError, UsageError
+from quorate.errors import CorruptData, StorageError, UsageError
 from quorate.node.classes.environment import Environment
 from quorate.node.classes.kept_code import KeptClasses
 from quorate.node.settings.object_settings import parse_classes, parse_skipped_calls
@@ -28,10 +29,11 @@ from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.history import History
 from quorate.storage.identity import Identity, load_identity
-from quorate.storage.read_only import ReadOnlyDisk
+from quorate.storage.read_only import HeldFiles, ReadOnlyDisk
 from quorate.storage.record import Stamp
 from quorate.storage.settings import StorageSettings
 from quorate.storage.snapshot import SnapshotStore
+from quorate.storage.snapshot_file import SNAPSHOT_NAME
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _MILLISECOND = timedelta(milliseconds=1)
@@ -107,7 +109,7 @@ class Past:
             classes = parse_classes(objects)
         kept = KeptClasses(directory, is_program=False)
         self.make_host = partial(Host, classes, calls, kept.find)
-        self._disk = disk = ReadOnlyDisk(directory, may_be_used=True)
+        disk = ReadOnlyDisk(directory, may_be_used=True)
         identity = load_identity(disk)
         if identity is None:
             raise UsageError(f"{directory} is no data directory; name the --data of a node")
@@ -115,7 +117,10 @@ class Past:
             raise UsageError(f"the node of {directory} has never served; use one that has")
         self.identity: Identity = identity
         self.backup = None if backup is None else self._open_backup(backup)
-        self._snapshots = SnapshotStore(disk, identity.files_id, StorageSettings())
+        # A survey may take minutes, and the node's later snapshots lie beyond the surveyed log.
+        snapshots = HeldFiles(directory, SNAPSHOT_NAME)
+        weakref.finalize(self, snapshots.close)
+        self._snapshots = SnapshotStore(snapshots, identity.files_id, StorageSettings())
         self._applied = {(index, epoch) for index, epoch, _ in self._snapshots.candidates()}
         self.history = History(
             disk,
@@ -164,9 +169,6 @@ class Past:
                 bases.append(base_of(str(self.directory / name), meta, partial(store.open, meta)))
             except CorruptData:
                 self.warn(f"{self.directory / name} is damaged, and is not used")
-            except DiskFailed:
-                if name in self._disk.names():  # else the node has just replaced it
-                    raise
         return bases
 
     def check_backup(self, until: Until) -> None:
