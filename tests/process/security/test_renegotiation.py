@@ -55,6 +55,8 @@ def proxy(tmp_path):
 
 
 def test_what_is_written_during_a_renegotiation_arrives_in_order(proxy):
+    """The asyncio client holds it back until the new handshake is done."""
+
     async def main():
         transport = await dial(asyncio.Protocol(), proxy.address, proxy.context, HOST)
         await asyncio.to_thread(proxy.renegotiate)
@@ -71,7 +73,8 @@ def test_what_is_written_during_a_renegotiation_arrives_in_order(proxy):
 
 
 @pytest.mark.parametrize(("copies", "congestion"), [(1, []), (10_000, [True, False])])
-def test_so_does_what_the_blocking_client_writes(proxy, copies, congestion):
+def test_the_blocking_client_holds_its_writes_back_too(proxy, copies, congestion):
+    """They count towards congestion, which bounds them."""
     driver, loop = Mock(tls=proxy.context, open_socket=None), LoopThread(lambda _: None)
     parts, link = [line * copies for line in LINES], SocketLink(driver, loop, proxy.address)
 
