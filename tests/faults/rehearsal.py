@@ -45,8 +45,10 @@ GENTLE |= {"mistaken_delete": 1}
 """The incidents that end no process, with their weights."""
 ALL = GENTLE | {"kill": 5, "power_failure": 2, "reverted_volume": 1, "replaced_machine": 1}
 ALL |= {"new_password": 1, "deployment_and_rollback": 1, "restore": 1}
-ROUGH_SHARE = 0.52
-"""Of the time. Afterwards the newest processes have a while to fill their buffers."""
+ROUGH = {name: ALL[name] for name in ALL if name not in ("partition", "pause", "full_disk")}
+"""These come first, without pauses. The others mostly wait, and have all the time afterwards."""
+ROUGH_SHARE = 0.36
+"""Of the time. A new process fills its buffers and spreads over its heap for about ten minutes."""
 WARM_UP = ("warm_up", "new_certificates", "new_password_without_kazoo")
 """A process grows when it meets these for the first time. All may recur in the last third."""
 JUDGED_SECONDS_MIN = 400
@@ -81,7 +83,7 @@ class Rehearsal:
             self._step(name, lambda name=name: getattr(procedures, name)(site))
         for name in rng.sample([*ALL], len(ALL)):
             self._incident(name)
-        self._incidents_until(ROUGH_SHARE, ALL)
+        self._incidents_until(ROUGH_SHARE, ROUGH, pause_seconds_max=0)
         gentle = GENTLE | {"new_password_without_kazoo": 1}
         if self._seconds / 3 >= JUDGED_SECONDS_MIN:
             for name in WARM_UP:
@@ -93,10 +95,12 @@ class Rehearsal:
             self._incidents_until(1, ALL)
         self._step("audit", self._audit, waits=False)
 
-    def _incidents_until(self, share: float, weights: dict[str, int]) -> None:
+    def _incidents_until(
+        self, share: float, weights: dict[str, int], pause_seconds_max: float = 10
+    ) -> None:
         while self._spent() < share * self._seconds:
             self._incident(self._rng.choices([*weights], [*weights.values()])[0])
-            self.site.sleep(self._rng.uniform(0, 10))
+            self.site.sleep(self._rng.uniform(0, pause_seconds_max))
 
     def _incident(self, name: str) -> None:
         self._step(name, getattr(self._incidents, name))
