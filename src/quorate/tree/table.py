@@ -166,6 +166,7 @@ class Table:
             if capture is not None:
                 capture.keep_znode(path, znode)
             self.digest.forget(path, znode)
+            self._unpacked.pop(path, None)
         children = parent.children
         assert children is not None
         if isinstance(children, dict):

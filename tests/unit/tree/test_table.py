@@ -239,6 +239,15 @@ def test_the_dict_stays_small_however_the_tree_is_used():
         assert len(tree.state.znodes.loose) <= 4 + 32 + 20 + 1
 
 
+def test_a_deleted_znode_is_not_remembered_for_packing():
+    """Each hold of a lock has a new path."""
+    tree = filled(3, NEVER)
+    apply(tree, wire.set_data(b"/1", b"x"))
+    assert b"/1" in tree.state.znodes._unpacked
+    apply(tree, wire.delete(b"/1"))
+    assert b"/1" not in tree.state.znodes._unpacked
+
+
 def test_znodes_in_frequent_use_become_objects_and_others_do_not():
     """One write leaves a znode in its page; a second one soon after, or a cached read, does not."""
     tree = filled(40)
