@@ -48,7 +48,7 @@ ALL |= {"new_password": 1, "deployment_and_rollback": 1, "restore": 1}
 ROUGH = {name: ALL[name] for name in ALL if name not in ("partition", "pause", "full_disk")}
 """These come first, without pauses. The others mostly wait, and have all the time afterwards."""
 ROUGH_SHARE = 0.36
-"""Of the time. A new process fills its buffers and spreads over its heap for about ten minutes."""
+"""Of the time. Afterwards the newest processes have a while to fill their buffers."""
 WARM_UP = ("warm_up", "new_certificates", "new_password_without_kazoo")
 """A process grows when it meets these for the first time. All may recur in the last third."""
 JUDGED_SECONDS_MIN = 400
