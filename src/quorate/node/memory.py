@@ -93,6 +93,8 @@ def loading() -> Iterator[None]:
         yield
         return
     was_enabled = gc.isenabled()
+    if was_enabled:
+        gc.collect()  # or the garbage since the last collection would be frozen too
     gc.disable()
     try:
         yield

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import json
+import math
 import platform
 import subprocess
 import sys
@@ -14,6 +16,7 @@ import pytest
 
 from quorate.node import memory
 from quorate.node.admin.process_usage import resident_bytes
+from quorate.node.admin.request import indented_json
 from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.node.memory import LOT, LOTS, begin_loading, begin_serving, loading
 from support.no_cycles import leaving_no_cycles
@@ -91,6 +94,29 @@ def test_a_cycle_that_ends_with_its_callback_is_not_frozen() -> None:
         assert not any(each is kept for each in gc.get_objects())
 
     asyncio.run(story())
+
+
+def test_loading_freezes_no_earlier_garbage() -> None:
+    """Each installed snapshot would otherwise keep up to a lot of dead objects for ever."""
+    begin_serving()
+    one = asyncio.Event()
+    one.itself, seen = one, weakref.ref(one)
+    del one
+    with loading():
+        pass
+    gc.collect()
+    assert seen() is None
+
+
+@pytest.mark.parametrize("sort_keys", [False, True])
+def test_an_admin_page_leaves_no_garbage_and_has_the_usual_layout(sort_keys: bool) -> None:
+    """Monitoring asks for pages all the time, and an idle node collects rarely."""
+    content = {"z": [], "b": {}, "c": [1, (True, {2: b"x"}), None], 'é"\udc80': [1e-7, math.nan]}
+    expected = json.dumps(content, indent=2, sort_keys=sort_keys, default=str).encode()
+    while gc.collect():
+        pass
+    assert indented_json(content, sort_keys=sort_keys) == expected
+    assert gc.collect() == 0
 
 
 def test_loading_leaves_the_collector_as_it_was() -> None:

@@ -43,5 +43,20 @@ Page: TypeAlias = Callable[[AdminRequest], Answer | Awaitable[Answer]]
 
 def json_answer(code: int, content: Mapping[str, Any]) -> Answer:
     """An answer with a JSON object."""
-    text = json.dumps(content, indent=2, sort_keys=True, default=str)
-    return code, "application/json", text.encode() + b"\n"
+    return code, "application/json", indented_json(content, sort_keys=True) + b"\n"
+
+
+def indented_json(content: Mapping[str, Any], *, sort_keys: bool) -> bytes:
+    """As ``json.dumps`` indents it, which would leave a reference cycle of 30 objects each time."""
+    plain = json.loads(json.dumps(content, sort_keys=sort_keys, default=str))
+    return _indented(plain, "\n").encode()
+
+
+def _indented(value: object, margin: str) -> str:
+    inner = margin + "  "
+    if isinstance(value, dict) and value:
+        items = [f"{inner}{json.dumps(key)}: {_indented(it, inner)}" for key, it in value.items()]
+        return f"{{{','.join(items)}{margin}}}"
+    if isinstance(value, list) and value:
+        return f"[{','.join([inner + _indented(it, inner) for it in value])}{margin}]"
+    return str(value) if type(value) is int else json.dumps(value)

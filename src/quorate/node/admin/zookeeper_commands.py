@@ -12,12 +12,11 @@ theirs do: then ``cut_after`` says after how many entries.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from quorate.node.admin.request import AdminRequest, Answer
+from quorate.node.admin.request import AdminRequest, Answer, indented_json
 from quorate.protocol.four_letter import (
     NO_DIGEST_YET,
     NOT_SERVING,
@@ -71,7 +70,7 @@ def answer_command(sources: Sources, request: AdminRequest) -> Answer:
         links = "".join(f'<a href="/commands/{name}">{name}</a>\n<br/>\n' for name in _COMMANDS)
         return 200, "text/html;charset=utf-8", links.encode()
     content = _run(sources, asked)
-    return 200, "application/json", json.dumps(content, indent=2, default=str).encode()
+    return 200, "application/json", indented_json(content, sort_keys=False)
 
 
 def _run(sources: Sources, name: str) -> Content:
