@@ -226,3 +226,20 @@ def test_programs_that_start_together_do_not_cancel_each_other(level):
         assert (await client.groups()).placed == ({"/in1": 1} if level == 3 else {})
 
     run()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_spread", [False, True])
+@in_virtual_time(groups=3)
+async def test_two_groups_are_removed_at_once(cluster, client, is_spread):
+    """Each is the other's emptiest target, so they could hand a path back and forth for ever."""
+    await fill(client, "/p")
+    for number in range(4):
+        await client.place(f"/full-{number}", group=1)
+    await (client.spread("/p") if is_spread else client.move("/p", group=2))
+    await client.place("/q", group=3)
+    async with asyncio.timeout(60):
+        await asyncio.gather(remove(cluster, 2), remove(cluster, 3))
+    await client.sync()
+    assert sorted(await client.children("/p")) == sorted(NAMES)
+    assert {await client.group_of(path) for path in ("/q", *(f"/p/{it}" for it in NAMES))} == {1}

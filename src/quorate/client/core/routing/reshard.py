@@ -279,9 +279,11 @@ def unpinning(wire_path: bytes, path: str) -> Request[None]:
 # ---- emptying a group ----------------------------------------------------------------------------
 
 
-def next_to_vacate(shards: ShardMap, group: int) -> tuple[bytes, int, bytes] | None:
+def next_to_vacate(
+    shards: ShardMap, group: int, avoided: set[int]
+) -> tuple[bytes, int, bytes] | None:
     """Return ``(path, target, ranges)`` of the next move to drain ``group``; None if empty."""
-    rest = [each for each in shards.groups if each != group]
+    rest = [each for each in shards.groups if each != group and each not in avoided]
     for path, owners in sorted(shards.spread.items()):
         if group in owners:
             wanted = evened(owners, rest)

@@ -132,17 +132,25 @@ def remove_group(
     """Move all that a group owns to the others, and take it out. Then its nodes can be stopped."""
     if number == ROOT_GROUP:
         raise UsageError(f"group {ROOT_GROUP} is the root, and cannot be removed")
+    given: set[tuple[bytes, int, int]] = set()
+    avoided: set[int] = set()
     while True:
         shards, _ = yield from _roster_of(context, ROOT_GROUP)
         if not 1 <= number <= shards.last_group:
             raise UsageError(no_such_group(shards, number))
         if number not in shards.groups:
             break
-        step = reshard.next_to_vacate(shards, number)
+        step = reshard.next_to_vacate(shards, number, avoided)
         if step is None:
             yield from reshard.collect_counters(context)
             yield from _regroup(context, number, joins=False)
+            continue
+        path, target, ranges = step
+        parts = {(path, target, each) for each in ranges or b"\0"}
+        if target != ROOT_GROUP and parts & given:
+            avoided.add(target)  # it gave them back, as it does while it is being removed too
         else:
+            given |= parts
             yield from reshard.vacate(context, step, report, force=force)
     yield from _await_finish(context, number)
 
