@@ -168,6 +168,55 @@ def test_the_level_rises_with_the_last_upgrade_and_can_be_taken_back_until_then(
     assert len({host.core.replica.digest() for host in ensemble.hosts.values()}) == 1
 
 
+def lifetime_across_a_step_ms(afterwards):
+    """At level 0 the log's time steps a day ahead, while a TTL of 40 s runs."""
+    ensemble = started(3, level=0)
+    client = Client(ensemble, ensemble.leader()).ready()
+    client.call(create(b"/t", b"", 5, opcode=OpCode.CREATE_TTL, ttl_ms=40_000))
+    begin_us = ensemble.world.now_us
+    for host in ensemble.hosts.values():
+        host.clock.jump(DAY_MS)
+    ensemble.world.run(15_000_000)
+    write_some(ensemble, b"after-the-step")
+    afterwards(ensemble)
+    trees = [host.core.service.tree for host in ensemble.hosts.values()]
+    assert all(tree.time_ms > WALL_ORIGIN_MS + DAY_MS for tree in trees)
+    ensemble.run_until(lambda: not any(tree.has_ttl() for tree in trees), 2 * BOUND_US)
+    return (ensemble.world.now_us - begin_us) // 1000
+
+
+def restart_all(ensemble, level=0):
+    ensemble.settings = with_level(level)
+    for node in ensemble.hosts:
+        ensemble.crash(node)
+    for node in ensemble.hosts:
+        ensemble.restart(node)
+    ensemble.run_until(lambda: ensemble.leader() != 0 and levels(ensemble) == [level] * 3)
+    ensemble.world.run(1_000_000)
+
+
+def upgrade_and_start_from_snapshots(ensemble):
+    restart_all(ensemble, 1)
+    for host in ensemble.hosts.values():
+        host.core.ask_for_snapshot()
+    ensemble.world.run(3_000_000)
+    restart_all(ensemble, 1)
+
+
+@pytest.mark.parametrize(
+    "afterwards", [lambda _: None, restart_all, upgrade_and_start_from_snapshots]
+)
+def test_a_step_of_the_time_at_level_0_ends_no_ttl(afterwards):
+    """Neither under the leader that made the step, nor under a later one, at any level."""
+    assert lifetime_across_a_step_ms(afterwards) >= 40_000
+
+
+def test_a_leader_that_trusts_a_stepped_time_ends_a_ttl_early(monkeypatch):
+    """So the test above can fail."""
+    monkeypatch.setattr(timekeeper.Timekeeper, "steady_ms", lambda *_: 0)
+    assert lifetime_across_a_step_ms(lambda _: None) < 40_000
+
+
 @pytest.mark.parametrize("with_snapshot", [False, True])
 def test_after_that_an_older_release_refuses_to_start(with_snapshot):
     """It finds the level in its log, or in its snapshot, and names the release it needs."""

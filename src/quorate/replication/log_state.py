@@ -110,6 +110,7 @@ _WAIT_TAG: Final = 2
 _REMOVED_TAG: Final = 3
 _REMOVED: Final = Struct(">IH")
 _MARKS_TAG: Final = 4
+_STEADY_TAG: Final = 5
 _FIELD: Final = Struct(">BH")
 
 
@@ -132,6 +133,7 @@ class LogState:
         release: the one that raised it.
         offset_ms: the date minus the time.
         still_ms: lower bound of the date.
+        steady_ms: when level 0 ended, and with it the steps of the time; 0 if that is unknown.
         gaps: the newest ranges of zxids that a floor skipped, without their ends.
         wait_ms: the length of the wait after a restore (``restore_wait.py``); 0 once it is over.
         marks: the last note with marks; empty if there was none.
@@ -145,6 +147,7 @@ class LogState:
         "offset_ms",
         "release",
         "removed",
+        "steady_ms",
         "still_ms",
         "time_ms",
         "wait_ms",
@@ -155,7 +158,7 @@ class LogState:
         self.level = 0
         self.release = ""
         self.offset_ms = 0
-        self.still_ms = 0
+        self.still_ms = self.steady_ms = 0
         self.gaps: list[tuple[int, int]] = []
         self.wait_ms = 0
         self.marks = b""
@@ -204,6 +207,8 @@ class LogState:
             if note[0] == _LEVEL:
                 _, level = _LEVEL_NOTE.unpack_from(note)
                 if level > self.level:
+                    if self.level < LEVEL_WITH_DATES:
+                        self.steady_ms = self.time_ms
                     self.level, self.release = level, note[_LEVEL_NOTE.size :].decode()
                 return
             if note[0] == _DATE:
@@ -245,6 +250,7 @@ class LogState:
             _WAIT_TAG: self.wait_ms.to_bytes(8, "big") if self.wait_ms else b"",
             _REMOVED_TAG: b"".join(_REMOVED.pack(node, era) for node, era in self.removed.items()),
             _MARKS_TAG: self.marks,
+            _STEADY_TAG: self.steady_ms.to_bytes(8, "big") if self.steady_ms else b"",
         }
         more += [_FIELD.pack(tag, len(value)) + value for tag, value in fields.items() if value]
         return b"".join([self._encode(), *more]) if more else self.encode()
@@ -277,6 +283,7 @@ class LogState:
             self.wait_ms = int.from_bytes(fields.get(_WAIT_TAG, b""), "big")
             self.removed = dict(_REMOVED.iter_unpack(fields.get(_REMOVED_TAG, b"")))
             self.marks = fields.get(_MARKS_TAG, b"")
+            self.steady_ms = int.from_bytes(fields.get(_STEADY_TAG, b""), "big")
         except (struct_error, UnicodeDecodeError) as error:
             raise RemoteProtocolError(f"malformed level and date: {error}") from None
 

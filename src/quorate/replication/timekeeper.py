@@ -96,6 +96,7 @@ class Timekeeper:
         self._asked: tuple[int, int] | None = None  # unanswered poll: leader and its timestamp
         self._heard_ms = -FRESH_MS  # when a leader last sent the log time
         self._time_epoch = 0  # of that leader, or in which this node led
+        self._set_ms = 0  # the log time to which this leader last set its clock
         self._replies: dict[int, _Reply] = {}
 
     def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
@@ -134,11 +135,16 @@ class Timekeeper:
         self._correction.begin(clock.now_ms)
         # A new log starts at this node's wall clock; afterwards its time is monotonic.
         clock.set(clock.time_ms if state.time_ms else clock.wall_ms, state.time_ms)
+        self._set_ms = clock.time_ms
 
     def follow(self) -> None:
         """Stop leading, and discard the members' replies."""
         self._is_leading = self.clock.is_slow = False
         self._replies.clear()
+
+    def steady_ms(self, state: LogState) -> int:
+        """On the leader, the log time since which no leader can have stepped it forward."""
+        return self._set_ms if state.level < LEVEL_WITH_DATES else state.steady_ms
 
     # ---- messages ------------------------------------------------------------------------------
 
@@ -247,6 +253,7 @@ class Timekeeper:
         clock.is_slow = error_ms is not None and error_ms < -TOLERANCE_MS
         if error_ms is not None and error_ms > 0 and is_due:
             clock.set(clock.time_ms + error_ms, state.time_ms)
+            self._set_ms = clock.time_ms
 
     def _fresh(self) -> dict[int, _Reply]:
         """The members' recent replies, plus this node's own values."""

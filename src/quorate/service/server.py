@@ -270,6 +270,7 @@ class CoordinationServer:
         self.replica.tick(now_ms, wall_ms)
         if self._is_disk_full:
             self._update_serving()
+        self._tracker.steady_ms = self.replica.timekeeper.steady_ms(self.replica.log_state)
         self.service.tick(now_ms)
         self._onlookers.tick(now_ms)
         if self._are_members_due:

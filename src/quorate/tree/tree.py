@@ -78,7 +78,7 @@ from quorate.tree.state import State, Transaction
 from quorate.tree.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.watch_events import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
-from quorate.tree.znode import RECIPE_OWNER, Znode, acl_of, has_ttl, hash_record
+from quorate.tree.znode import RECIPE_OWNER, Znode, acl_of, has_long_ttl, has_ttl, hash_record
 
 _SET_DATA: Final = int(OpCode.SET_DATA)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
@@ -436,6 +436,18 @@ class Tree:
             for path in (list(self._state.containers) if among is None else among)
             if self._is_reapable(path, time_ms, with_containers=with_containers)
         )
+
+    def is_time_in_doubt(self, path: bytes, steady_for_ms: int) -> bool:
+        """Whether a TTL may only seem to be over, because the log's time has made a step.
+
+        It does so at feature level 0, where a znode's time equals its date. A long TTL is not
+        counted anew, since it might then never end.
+        """
+        znode = self._state.znodes[path]
+        if not isinstance(znode, Znode) or znode.since_ms != znode.mtime:
+            return False
+        owner = znode.ephemeral_owner
+        return has_ttl(owner) and not has_long_ttl(owner) and steady_for_ms <= owner - TTL_OWNER
 
     def reap(self, path: bytes, time_ms: int) -> bool:
         """Delete a znode that ``reapable`` named, if that is still true; else nothing happens."""

@@ -147,6 +147,7 @@ def test_snapshots_carry_level_and_date(size):
         "release": "0.2",
         "offset_ms": -5,
         "still_ms": 1_030_000,
+        "steady_ms": 1_000_000,
         "gaps": [],
         "marks": b"",
         "removed": {},
