@@ -59,15 +59,18 @@ def test_what_is_written_during_a_renegotiation_arrives_in_order(proxy):
 
     async def main():
         transport = await dial(asyncio.Protocol(), proxy.address, proxy.context, HOST)
-        await asyncio.to_thread(proxy.renegotiate)
-        async with asyncio.timeout(PATIENCE):
-            while transport.get_extra_info("peercert"):  # none during a handshake
-                await asyncio.sleep(0)
-        for line in LINES:
-            transport.write(line)
-        assert not transport.is_closing()
-        await asyncio.to_thread(proxy.wait_for, b"".join(LINES))
-        transport.abort()
+        try:
+            await asyncio.to_thread(proxy.wait_for, b"CIPHER is")
+            proxy.renegotiate()  # not in a thread, or the loop might finish the handshake unseen
+            async with asyncio.timeout(PATIENCE):
+                while transport.get_extra_info("peercert"):  # none during a handshake
+                    await asyncio.sleep(0)
+            for line in LINES:
+                transport.write(line)
+            assert not transport.is_closing()
+            await asyncio.to_thread(proxy.wait_for, b"".join(LINES))
+        finally:
+            transport.abort()
 
     asyncio.run(main())
 

@@ -108,7 +108,9 @@ def test_an_archive_that_is_larger_than_the_disk_refuses_no_write(tmp_path: Path
                 kazoo.set("/a", bytes(MIB // 4))
                 if number == 300:
                     occupy(node, 6 * MIB)
-        assert node.status()["log_archive"]["oldest_index"] > 100
+        wait_until(  # the status has the archive as it was last tidied
+            lambda: node.status()["log_archive"]["oldest_index"] > 100, PATIENCE, "a newer archive"
+        )
         assert "the disk is full" not in node.log
 
 
