@@ -52,9 +52,9 @@ TRIM_SHARE: Final = 16
 TRIM_WRITES_MIN: Final = 50_000
 """After so many writes, a node at rest returns what their entries and snapshots have used."""
 
-TRIM_SECONDS: Final = 1.0
+TRIM_SECONDS: Final = 0.2
 TRIM_TIME_SHARE: Final = 2000
-"""A busy node trims at this interval, or so rarely that trims take only this part of its time.
+"""A busy node trims at each check, or so rarely that trims take only this part of its time.
 
 Otherwise it would keep the most that it has ever needed, as for a transfer of a snapshot. Between
 trims, malloc touches one returned hole after another, which adds megabytes within seconds.

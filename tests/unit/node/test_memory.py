@@ -214,6 +214,7 @@ def test_memory_goes_back_once_when_many_writes_and_their_snapshot_have_ended(mo
             await eventually(lambda: len(seen) >= len(steps))
 
     monkeypatch.setattr(memory, "TRIM_CHECK_SECONDS", 0)
+    monkeypatch.setattr(memory, "TRIM_SECONDS", 3_600)
     monkeypatch.setattr(memory, "trim", lambda: trimmed.append(len(seen)))
     asyncio.run(story())
     assert trimmed == [5]
