@@ -85,6 +85,7 @@ class Rehearsal:
             self._incident(name)
         self._incidents_until(ROUGH_SHARE, ROUGH, pause_seconds_max=0)
         gentle = GENTLE | {"new_password_without_kazoo": 1}
+        gentle["moves_and_back"] = gentle.pop("moves")
         if self._seconds / 3 >= JUDGED_SECONDS_MIN:
             for name in WARM_UP:
                 self._incident(name)
@@ -105,7 +106,7 @@ class Rehearsal:
     def _incident(self, name: str) -> None:
         self._step(name, getattr(self._incidents, name))
 
-    def _step(self, name: str, action: Callable[[], None], *, waits: bool = True) -> None:
+    def _step(self, name: str, action: Callable[[], object], *, waits: bool = True) -> None:
         """Afterwards every member must be in step, and all work must go on."""
         site, incidents, begin = self.site, self._incidents, time.monotonic()
         title = name.replace("_", " ").removesuffix(" without kazoo")
@@ -144,7 +145,8 @@ class Rehearsal:
 
         def sample() -> None:
             with (self.site.directory / "usage.log").open("w") as log:
-                while not is_over.wait(2):
+                # A fixed interval would beat against that at which a node returns free memory.
+                while not is_over.wait(random.uniform(0.5, 1.5)):
                     found = {
                         name if pid == first else f"child {pid} of {name}": own
                         for name, first in services.items()

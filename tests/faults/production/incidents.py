@@ -227,12 +227,21 @@ class Incidents:
 
     # ---- changes ---------------------------------------------------------------------------------
 
-    def moves(self) -> None:
+    def moves(self) -> list[str]:
         """Only a feed may notice them. kazoo's paths stay."""
         self.excused = ("Reset",)
-        for team in TEAMS:
-            self._move_away(f"/{team}/{self.rng.choice(MOVABLE)}")
+        paths = [f"/{team}/{self.rng.choice(MOVABLE)}" for team in TEAMS]
+        for path in paths:
+            self._move_away(path)
             self._range_move()()
+        return paths
+
+    def moves_and_back(self) -> None:
+        """Each group keeps its load, on which the memory of its nodes depends."""
+        paths = self.moves()
+        wait_for_work(self.site, without=["job"] * (time.monotonic() < self.jobs_resume_at))
+        for path in paths:
+            self._move_away(path)
 
     def _move_away(self, path: str) -> None:
         [to] = {*self.site.groups} - {procedures.owner(self.site, path)}
