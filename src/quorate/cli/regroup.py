@@ -323,6 +323,7 @@ def remove(group: tuple[int, ...], force: bool, lost: bool, as_json: bool, **rea
     """Move all that GROUP owns to the other groups, and take it out.
 
     Its number is never used again. Group 1 cannot be removed. All groups must serve.
+    Only --lost takes several groups.
 
     --lost lists the paths of groups that have lost their disks. With --force it writes them off:
     their paths are then missing, and the other groups take them over. Stop their nodes for good

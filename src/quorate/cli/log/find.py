@@ -56,7 +56,8 @@ def command(
     A row sums up a series of changes by one session, and gives the --until with which `quorate
     snapshot rewind` stops just before it. Refused requests are not listed.
 
-    The node may be running. Takes as much memory as a node. Exits with 1 if the log has a gap.
+    The node may be running. Takes as much memory as a node. Exits with 1 if the log has a gap
+    after the first entry that was searched.
     """
     path = path.removesuffix("/") or path
     top = path.encode(errors="surrogateescape")
