@@ -1,6 +1,7 @@
 """Messages to actors, in virtual time."""
 
 import asyncio
+from collections import Counter
 from dataclasses import dataclass
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 import quorate
 from process.actors.stage import until
 from process.behaviour.test_actor_messages import Log
+from quorate.client.core.actors.store import Store
 from simulation.actors.stage import staged
 
 
@@ -20,6 +22,27 @@ async def test_messages_wait_for_a_worker_and_run_once_in_order(on):
     await on.worker(Log)
     for line in lines[100:]:
         await on.client.send(log.add, line=line)
+    await on.emptied(Log, "a", "inbox")
+    assert await log.read() == lines
+
+
+@pytest.mark.parametrize("is_bare", [False, True])
+@staged
+async def test_the_first_messages_create_their_class_once(on, monkeypatch, is_bare):
+    """Its znodes take 40 KB. A copy for each message could flood the links between the nodes."""
+    if is_bare:  # as a spread leaves it
+        await on.client.create("/actors/Log", make_parents=True)
+    created, creation = Counter(), Store.creation
+
+    def counted(store, path, *more, **options):
+        created[path] += 1
+        return creation(store, path, *more, **options)
+
+    monkeypatch.setattr(Store, "creation", counted)
+    log, lines = on.client.actor("a", Log), [str(number) for number in range(20)]
+    await asyncio.gather(*(on.client.send(log.add, line) for line in lines))
+    assert created["/actors/Log/workers"] == 1 + is_bare
+    await on.worker(Log)
     await on.emptied(Log, "a", "inbox")
     assert await log.read() == lines
 

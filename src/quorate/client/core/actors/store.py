@@ -56,6 +56,7 @@ class Store:
         self.prepared: dict[str, int] = {}
         self.admitted: set[Description] = set()
         self._releases: dict[str, list[Description]] = {}  # for a repair
+        self._sharers: dict[object, list[Callable[[Any], None]]] = {}  # of batches under way
 
     def at(self, path: str) -> tuple[bytes, str]:
         """Return ``(wire path with the chroot, path)``, as the request builders take them."""
@@ -100,14 +101,35 @@ class Store:
         for position, request in enumerate(batch):
             self.host.submit(request, partial(note, position))
 
-    def send_retrying(self, make: Callable[[], Sequence[Request[Any]]]) -> Steps[list[Any]]:
-        """Send the idempotent batch that ``make`` builds, again while any error is transient."""
-        while batch := make():
-            answers: list[Any] = yield partial(self._send_all, batch)
+    def _send_shared(
+        self, key: object, batch: Sequence[Request[Any]], resume: Callable[[Any], None]
+    ) -> None:
+        def resume_all(answers: list[Any]) -> None:
+            for each in self._sharers.pop(key):
+                each(answers)
+
+        self._sharers[key] = [resume]
+        self._send_all(batch, resume_all)
+
+    def send_retrying(
+        self, make: Callable[[], Sequence[Request[Any]]], key: object = None
+    ) -> Steps[list[Any]]:
+        """Send the idempotent batch that ``make`` builds, again while any error is transient.
+
+        While a batch with the same ``key`` is under way, its answers are taken instead.
+        """
+        while True:
+            if key in self._sharers:
+                answers: list[Any] = yield self._sharers[key].append
+            elif not (batch := make()):
+                return []
+            elif key is None:
+                answers = yield partial(self._send_all, batch)
+            else:
+                answers = yield partial(self._send_shared, key, batch)
             if not any(isinstance(each, _RETRYABLE) for each in answers):
                 return answers
             yield self.sleep(RETRY_MS)
-        return []
 
     def read(self, read: Callable[[bytes, str], Request[T]], *paths: str) -> Steps[list[T | None]]:
         """Apply the request builder ``read`` to all paths at once; None for a missing znode."""
@@ -140,7 +162,7 @@ class Store:
     def ensure(self, *paths: str) -> Steps[None]:
         """Create those of these znodes that are missing, in order."""
         for answer in (
-            yield from self.send_retrying(lambda: [self.creation(path) for path in paths])
+            yield from self.send_retrying(lambda: [self.creation(path) for path in paths], paths)
         ):
             if not isinstance(answer, NodeExists):
                 value_of(answer)
@@ -195,11 +217,14 @@ class Store:
         return self.prepared[kind]
 
     def create_class(self, kind: str, partitions: int, releases: list[Description]) -> Steps[None]:
-        """Try once to create a class's znodes; another client may be first."""
+        """Try once to create a class's znodes; another client may be first.
+
+        Many messages or partitions may miss them at once. These share the request, which is large.
+        """
         top, data = f"{ROOT}/{kind}", identity.encode(partitions, releases)
         paths = [f"{top}/workers", *(it for n in range(partitions) for it in _paths_of(kind, n))]
         (answer,) = yield from self.send_retrying(
-            lambda: [requests.Multi([self.creation(top, data), *map(self.creation, paths)])]
+            lambda: [requests.Multi([self.creation(top, data), *map(self.creation, paths)])], top
         )
         if isinstance(answer, NoNode):
             yield from self.prepare_root()
