@@ -127,3 +127,20 @@ async def test_what_cannot_be_a_message_is_refused(on):
     with pytest.raises(quorate.UsageError, match="outlived"):
         await on.notes["task"][0]
     assert (await on.paths(Log, "a", "inbox"), await log.read()) == ([], [])
+
+
+@staged
+async def test_a_deleted_class_comes_back_with_its_partitions(on, monkeypatch):
+    """Also if several messages miss it at once."""
+    await (await on.worker(Log)).close()
+    log, asked, create_class = on.client.actor("a", Log), set(), Store.create_class
+    await on.client.send(log.add, "first")
+    await on.client.delete("/actors/Log", recursive=True)
+
+    def noted(store, kind, partitions, releases):
+        asked.add(partitions)
+        return create_class(store, kind, partitions, releases)
+
+    monkeypatch.setattr(Store, "create_class", noted)
+    await asyncio.gather(*(on.client.send(log.add, line) for line in "xyz"))
+    assert asked == {on.partitions}

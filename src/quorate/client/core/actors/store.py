@@ -56,6 +56,7 @@ class Store:
         self.prepared: dict[str, int] = {}
         self.admitted: set[Description] = set()
         self._releases: dict[str, list[Description]] = {}  # for a repair
+        self._last_partitions: dict[str, int] = {}  # likewise
         self._sharers: dict[object, list[Callable[[Any], None]]] = {}  # of batches under way
 
     def at(self, path: str) -> tuple[bytes, str]:
@@ -193,7 +194,7 @@ class Store:
             znode = yield from self.latest(f"{ROOT}/{kind}")  # this node may lag behind a worker's
         if znode is None or not znode.data:  # a spread, or a lock below, has created it
             return 0
-        self.partitions[kind] = partitions_in(kind, znode.data)
+        self.partitions[kind] = self._last_partitions[kind] = partitions_in(kind, znode.data)
         self._releases[kind] = identity.releases_in(znode.data)
         if described is not None:
             if error := identity.callers_refusal_of(described, self._releases[kind]):
@@ -224,7 +225,8 @@ class Store:
         top, data = f"{ROOT}/{kind}", identity.encode(partitions, releases)
         paths = [f"{top}/workers", *(it for n in range(partitions) for it in _paths_of(kind, n))]
         (answer,) = yield from self.send_retrying(
-            lambda: [requests.Multi([self.creation(top, data), *map(self.creation, paths)])], top
+            lambda: [requests.Multi([self.creation(top, data), *map(self.creation, paths)])],
+            (top, data),
         )
         if isinstance(answer, NoNode):
             yield from self.prepare_root()
@@ -239,7 +241,8 @@ class Store:
     def repair(self, kind: str, partition: int) -> Steps[None]:
         """Recreate a partition's znodes, and their ancestors, if somebody has deleted them."""
         self.prepared.pop(kind, None)
-        yield from self.prepare(kind, self.partitions.pop(kind, PARTITIONS))
+        self.partitions.pop(kind, None)
+        yield from self.prepare(kind, self._last_partitions.get(kind, PARTITIONS))
         yield from self.ensure(*_paths_of(kind, partition))
 
     @property
