@@ -336,7 +336,9 @@ class Host:
         checking, checker = check_listed_peers(self, identity, recovered), self.checkers.identity
         if self.is_foreign:
             yield from checking
-            checker.wrong_volumes_do_not_serve(self.node_id, self._world.now_us - started_us)
+            # A machine that has taken over the address of its only listed peer has nobody to ask.
+            if {it for node, it in self.listed.items() if node != self.node_id} - {self.address}:
+                checker.wrong_volumes_do_not_serve(self.node_id, self._world.now_us - started_us)
         else:
             checker.one_list_founds_one_cluster(identity)
             with suppress(WrongDirectory):  # it exits; the operator corrects the list and restarts
