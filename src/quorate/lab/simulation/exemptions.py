@@ -24,7 +24,9 @@ class Exemption(Enum):
     DROPPED_WRITE = (
         "a disk that loses its last confirmed write, or its header, is spared or retired"
     )
-    TORN_WITHOUT_VOTER = "an operator ends the wait of a torn node for a voter that is gone"
+    TORN_WITHOUT_VOTER = (
+        "an operator ends the wait of a torn node for a voter that is gone or under repair"
+    )
     UNSEEN_REVERT = (
         "a reverted node that no peer tells so at its start hears only peers that have a record"
     )

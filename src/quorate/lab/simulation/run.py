@@ -242,12 +242,12 @@ class Run:
                 self.world.run(CALM_STEP_US)
 
     def _waive_doubts(self, cluster: VirtualCluster) -> None:
-        """Act as the operator if a torn node waits for a voter that is gone for good."""
+        """Act as the operator if a torn node waits for a voter that can never be elected."""
         suspects = [host for host in cluster.hosts.values() if host.is_harmed or host.retired]
         end_us = self.world.now_us + LEADER_US
         while suspects and cluster.torn() and self.world.now_us < end_us:
             self.world.run(CALM_STEP_US)
-        if any(not host.alive for host in suspects):
+        if any(not host.alive for host in suspects) or cluster.is_best_log_damaged():
             cluster.waive_doubts()
 
     def _wait_for_leaders(self, links: DialledLinks) -> None:

@@ -678,6 +678,15 @@ class VirtualCluster:
             and (not host.is_harmed or (host.number in undamaged and not host.knows_of_revert))
         ]
 
+    def is_best_log_damaged(self) -> bool:
+        """Whether only nodes under repair have the best log, which may hold what a torn one cut."""
+        ends: dict[bool, list[tuple[int, int]]] = {True: [], False: []}
+        for host in self.living():
+            log = host.checkers.engine.logs[host.node_id]
+            is_damaged = host.damage is not None and host.is_being_repaired
+            ends[is_damaged].append((log.epoch_before(log.last + 1), log.last))
+        return max(ends[True], default=(0, 0)) > max(ends[False], default=(0, 0))
+
     def waive_doubts(self) -> None:
         """Without a leader, remove the markers of torn nodes, as disks.md tells operators."""
         for host in [] if is_led(self.living()) else self.torn():
