@@ -192,8 +192,7 @@ class Operator:
         lost = [node for node in voters if node == also or hosts[node].is_harmed]
         if not voters or not lost:
             return True
-        # A witness counts toward the quorum but keeps no data: a committed entry must also be on
-        # the intact disk of a full voter.
-        quorum = len(voters) // 2 + 1
-        keepers = quorum - sum(self._witnesses.get(node, False) for node in voters)
-        return len(lost) <= (len(voters) - 1) // 2 and len(lost) < keepers
+        # A witness keeps no data, and refuses its vote if only a lost disk had its last entry. So
+        # the intact full voters must be a majority by themselves.
+        witnesses = sum(self._witnesses.get(node, False) for node in voters)
+        return len(voters) - witnesses - len(lost) > len(voters) // 2
