@@ -682,7 +682,8 @@ class VirtualCluster:
         """Whether only nodes under repair have the best log, which may hold what a torn one cut."""
         ends: dict[bool, list[tuple[int, int]]] = {True: [], False: []}
         for host in self.living():
-            log = host.checkers.engine.logs[host.node_id]
+            if (log := host.checkers.engine.logs.get(host.node_id)) is None:  # it was restored
+                return False
             is_damaged = host.damage is not None and host.is_being_repaired
             ends[is_damaged].append((log.epoch_before(log.last + 1), log.last))
         return max(ends[True], default=(0, 0)) > max(ends[False], default=(0, 0))

@@ -32,6 +32,7 @@ from quorate.cluster.steps import Message
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Recovered
 from quorate.lab.simulation.checks.identity import IdentityChecker
+from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.member_tasks import MemberTasks, Supervision
 from quorate.lab.simulation.model.network import VirtualNetwork
@@ -357,6 +358,12 @@ class Link:
             return
         self._is_dialling = False
         listener = self._exchange.listener_at(process.host, str(self.address))
+        if isinstance(listener, Process) and process.host.original is not None:
+            linked = listener.incoming.get(process.hello.node_id)
+            if Exemption.EARLY_CLONE.excuses(
+                not linked or linked.host is not process.host.original
+            ):
+                listener = None
         try:
             answered = (
                 self._exchange_hellos(listener) if listener is not None else DialOutcome.ANOTHER

@@ -165,6 +165,7 @@ class Host:
         marks_at_start: the last note with marks that its log held at the start.
         start_wait_ms: that setting of its engine.
         is_foreign: this outsider runs on the directory of a single node of another cluster.
+        original: the host of which this outsider is a clone.
         is_leaving: the operator asked for its removal.
         is_removed: the node was removed from its cluster.
         joins_as: the role it asks for; None: it waits for the operator to add it.
@@ -191,6 +192,7 @@ class Host:
         self.joins = self.is_id_auto = False
         self.outsider = ""
         self.is_foreign = False
+        self.original: Host | None = None
         self.marks_at_start = b""
         self.doubted_index = self.start_wait_ms = 0
         self.is_leaving = False

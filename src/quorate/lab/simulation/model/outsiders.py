@@ -160,7 +160,7 @@ class Outsiders:
         twin = self._make(original.node_id, self._next_number(), party)
         twin.disk, twin.is_harmed = self._copy(original), True
         twin.address = _address_of(twin)
-        twin.listed = dict(original.listed)
+        twin.listed, twin.original = dict(original.listed), original
         self._links.machines[twin.number] = twin
         self._start(twin)
         self._world.after(duration_us, partial(self._discard, twin))
