@@ -238,7 +238,9 @@ def find_later_group(data: bytes, offset: int, *, key: int, sequence: int) -> in
     """
     identity = group_identity(key, sequence + 1)
     tag, number = identity[:8], identity[8:]
-    position = data.find(tag, offset)
+    # Damage to the number of the group that is due must not make it look like the next one.
+    is_due_here = restore_group_header(data, offset, key, sequence) is not None
+    position = data.find(tag, offset + is_due_here)
     while position >= 0:
         header = decode_group_header(data, position, key)
         header = header or restore_group_header(data, position, key, sequence + 1)

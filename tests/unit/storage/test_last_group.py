@@ -68,6 +68,16 @@ def test_every_flip_in_the_last_group_leaves_a_doubt_that_covers_it(size):
         assert recovered.doubted_index == (ANY_INDEX if 16 <= at < 32 else 3)
 
 
+def test_a_last_group_with_the_next_number_is_not_taken_for_a_later_one():
+    """The node would refuse to vote, and a single node to start."""
+    disk, _ = written(b"second")
+    last = groups(disk)[-1]
+    for mask in range(1, 256):
+        twin = disk.clone()
+        twin.flip(segment_name(last.segment), last.offset + 15, mask)
+        assert start(twin)[1].doubted_index == 2
+
+
 @catches("forgets-a-doubt-at-the-next-start")
 def test_the_doubt_survives_a_crash_at_any_point_until_it_is_settled():
     """The next start overwrites the group, so the marker must be durable first."""
