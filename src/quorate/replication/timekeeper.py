@@ -96,6 +96,7 @@ class Timekeeper:
         self._asked: tuple[int, int] | None = None  # unanswered poll: leader and its timestamp
         self._heard_ms = -FRESH_MS  # when a leader last sent the log time
         self._time_epoch = 0  # of that leader, or in which this node led
+        self._was_slewable = False  # that time was sent at level 0
         self._set_ms = 0  # the log time to which this leader last set its clock
         self._replies: dict[int, _Reply] = {}
 
@@ -127,9 +128,11 @@ class Timekeeper:
             applied_epoch: of the last one with a time.
         """
         clock = self.clock
-        if self._time_epoch < applied_epoch:  # its leader may have been behind the one we heard
+        # The last leader may have been behind the one we heard, or have slewed its clock since.
+        is_unsure = self._was_slewable and state.level >= LEVEL_WITH_DATES
+        if self._time_epoch < applied_epoch or is_unsure:
             clock.set(state.time_ms, 0)
-        self._time_epoch = epoch
+        self._time_epoch, self._was_slewable = epoch, False
         self._is_leading, self._is_noted = True, False
         self._ask_due_ms = self._note_due_ms = clock.now_ms
         self._correction.begin(clock.now_ms)
@@ -190,6 +193,7 @@ class Timekeeper:
             _, stamp, time = _QUESTION.unpack_from(notice)
             clock.follow(~time, state.time_ms)
             self._heard_ms, self._time_epoch = clock.now_ms, leadership.epoch
+            self._was_slewable = state.level < LEVEL_WITH_DATES
             self._asked = (peer, stamp)
             cap_bytes, member = _limits_at(notice, _QUESTION.size)
             self.caps.announced(member, cap_bytes)

@@ -14,7 +14,7 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Leadership
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import HOLD_MS, TOLERANCE_MS
-from quorate.replication.log_state import LogState
+from quorate.replication.log_state import LogState, level_note
 from quorate.replication.timekeeper import ASK_EVERY_MS, Timekeeper, is_for_timekeeper
 
 DAY_MS = 86_400_000
@@ -301,6 +301,19 @@ def test_without_the_level_a_date_that_is_ahead_goes_slower_and_never_falls():
     nodes.pass_ms(ASK_EVERY_MS + 200)
     assert nodes.state.level == 1
     assert abs(nodes.error_ms) <= TOLERANCE_MS
+
+
+def test_a_follower_does_not_lead_with_an_estimate_of_a_slewed_clock():
+    """The level has risen since the last poll, so the time may no longer run ahead."""
+    nodes = started(3, levels={1: 1, 2: 1, 3: None})
+    nodes.pass_ms(5_000)
+    nodes.ahead_ms.update(dict.fromkeys(nodes.levels, -60_000))
+    nodes.pass_ms(2 * ASK_EVERY_MS + ASK_EVERY_MS // 2)
+    assert nodes.keepers[2].clock.time_ms > nodes.time_ms
+    nodes.write()
+    nodes.state.take(level_note(1, "0.2"))
+    nodes.lead(2)
+    assert nodes.time_ms == nodes.state.time_ms
 
 
 # ---- messages ------------------------------------------------------------------------------------
