@@ -14,7 +14,7 @@ from quorate.cli.snapshot.past import Past
 from quorate.objects.shipped import Counter
 from support import shop
 from support.groups import Groups
-from support.harness import HOST, PATIENCE, SteadyCluster, run_quorate
+from support.harness import HOST, PATIENCE, SteadyCluster, run_quorate, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -157,11 +157,16 @@ def test_a_reader_follows_the_log_into_an_archive_that_is_made_meanwhile(tmp_pat
 def test_a_reader_keeps_the_snapshots_that_the_node_replaces_meanwhile(tmp_path):
     """The newer ones lie beyond the log that it has surveyed."""
 
+    def saved(node):
+        return node.status()["snapshots_saved"]
+
     def take_snapshots(node):
         with quorate.connect_sync(node.server) as client:
             for _ in range(3):
                 client.create("/n-", sequential=True)
+                count = saved(node)
                 node.post("/snapshot")
+                wait_until(lambda count=count: saved(node) > count, PATIENCE, "a snapshot")
 
     with SteadyCluster(tmp_path, 1, [*OPTIONS]) as cluster:
         cluster.start()
