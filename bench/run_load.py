@@ -222,7 +222,7 @@ def sample(report: dict[str, float], servers: float, everybody: float) -> Sample
     return Sample(
         **{name: report[name] for name in (*names, "fill_seconds")},
         cpu_s_per_1000=servers / operations * 1000 if operations else 0.0,
-        noise=max(0.0, others / (seconds * (os.cpu_count() or 1))),
+        noise=max(0.0, others / (seconds * (os.cpu_count() or 1))) if seconds else 0.0,
     )
 
 
