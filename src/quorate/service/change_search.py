@@ -177,7 +177,7 @@ class _AllEvents(NullWatches):
 
     def __init__(self, findings: Findings) -> None:
         super().__init__()
-        self.recursive[ROOT] = None
+        self.recursive[ROOT] = {}
         self.hears_all = True
         self.findings = findings
         self.author: tuple[int, Identities] = (0, ())

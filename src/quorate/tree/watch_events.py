@@ -14,13 +14,17 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from quorate.protocol.zookeeper import EventType
 from quorate.tree.acl import Acl
 from quorate.tree.feed_ring import Change, Ring
 from quorate.tree.gate import Gate
+from quorate.tree.lock_queue import LockQueue
 from quorate.tree.work import Work
+
+Table: TypeAlias = dict[bytes, dict[Any, int]]
+"""Path -> watcher -> bits; watchers in registration order."""
 
 
 class EventSink(ABC):
@@ -38,10 +42,12 @@ class EventSink(ABC):
             deletion of every child, with the child's path and the lock's ACL.
     """
 
-    data: dict[bytes, Any]
-    children: dict[bytes, Any]
-    recursive: dict[bytes, Any]
-    queues: dict[bytes, Any]
+    # Subclasses must not annotate these again: mypyc would report each twice to the garbage
+    # collector, which then never frees them.
+    data: Table
+    children: Table
+    recursive: Table
+    queues: dict[bytes, LockQueue]
     ring: Ring | None = None
     ring_bytes_max: int = 0
     hears_all: bool = False

@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from enum import IntEnum
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.extensions import is_own_session
@@ -33,10 +33,9 @@ from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.feed_ring import RING_BYTES_MAX
 from quorate.tree.gate import Gate
-from quorate.tree.lock_queue import LockQueue
 from quorate.tree.paths import found_above, parent_of
 from quorate.tree.rights import LOOK_UP
-from quorate.tree.watch_events import DELETED, Watches
+from quorate.tree.watch_events import DELETED, Table, Watches
 from quorate.tree.work import Work
 
 _ONE_SHOT: Final = 1
@@ -87,10 +86,6 @@ class Watcher(Hashable, Protocol):
         """A watch limit is exceeded: the connection would miss events and must be closed."""
 
 
-Table: TypeAlias = dict[bytes, dict[Any, int]]
-"""Path -> watcher -> bits; watchers in registration order."""
-
-
 class ClientWatches(Watches):
     """All watches of this node.
 
@@ -111,10 +106,10 @@ class ClientWatches(Watches):
         self.in_all_max = in_all_max
         self.gate = Gate()
         self.work = Work()
-        self.data: Table = {}
-        self.children: Table = {}
-        self.recursive: Table = {}
-        self.queues: dict[bytes, LockQueue] = {}
+        self.data = {}
+        self.children = {}
+        self.recursive = {}
+        self.queues = {}
         self.unblocked = 0  # verdicts sent less verdicts awaited, until group commit is told
         self._held: dict[Watcher, dict[tuple[Kind, bytes], int]] = {}  # value: withheld event
         self._withheld_from: dict[Watcher, None] = {}

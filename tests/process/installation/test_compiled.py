@@ -70,6 +70,23 @@ def test_the_same_seeds_have_the_same_runs(workload: str, first: int) -> None:
     assert len(digests) == 1
 
 
+ZNODES_LEFT = """
+import gc
+from quorate.lab.campaigns.trial import attempt_seed
+from quorate.lab.simulation.faults.plan import ScenarioOptions
+for seed in range(4):
+    attempt_seed(seed, ScenarioOptions(workload="tree"))
+gc.collect()
+print(sum(type(each).__name__ == "Znode" for each in gc.get_objects()))
+"""
+
+
+@pytest.mark.process
+def test_servers_that_have_ended_are_freed() -> None:
+    """An attribute that a compiled subclass annotates again keeps its cycle for ever."""
+    assert run("-c", ZNODES_LEFT, pure="") == run("-c", ZNODES_LEFT, pure="1")
+
+
 @pytest.mark.process
 def test_the_traces_of_the_papers_are_the_same() -> None:
     """Each message, effect and byte that they record."""
