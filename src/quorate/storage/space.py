@@ -36,11 +36,11 @@ from quorate.consensus.entry import Persist
 MARGIN_DIVISOR: Final = 8
 """The reserve divided by this is kept for votes and terms."""
 
-_GROUP_BYTES: Final = 256
-"""Upper bound on a segment header, and two group headers, each with a hard state."""
+_GROUP_BYTES: Final = 224
+"""Upper bound on a segment header, and two group headers, each with the header of a hard state."""
 
 _STEP_BYTES: Final = 160
-"""Upper bound on one step's hard state, truncation and compaction records."""
+"""Upper bound on one step's truncation and compaction records, and the header of its hard state."""
 
 _RECORD_BYTES: Final = 32
 _CHUNK_BYTES: Final = 2_048
@@ -79,17 +79,22 @@ class Need:
         self.is_small = is_small
 
 
-def need_of(steps: Sequence[Persist]) -> Need:
-    """How much space these steps take, at most."""
+def need_of(steps: Sequence[Persist], hard_state: bytes | None) -> Need:
+    """How much space these steps take, at most, in a log that has this hard state."""
     log, beside, is_small = _GROUP_BYTES, 0, True
     for step in steps:
         log += _STEP_BYTES
+        if step.hard_state is not None:
+            hard_state = step.hard_state
+            log += len(hard_state)
         for entry in step.entries:
             log += _RECORD_BYTES + len(entry.payload)
             is_small = False
         if step.chunk is not None:
             beside += _CHUNK_BYTES + len(step.chunk.data)
             is_small = False
+    if hard_state is not None:  # every group repeats it, and that of Paxos has no fixed size
+        log += 2 * len(hard_state)
     return Need(log, beside, is_small)
 
 

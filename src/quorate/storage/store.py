@@ -198,7 +198,7 @@ class Store:
         """
         if self.is_prepared(steps):
             return True
-        need, settings = need_of(steps), self._settings
+        need, settings = need_of(steps, self._wal.state.hard_state), self._settings
         wanted = need.log_bytes + need.beside_log_bytes + settings.preallocate_bytes
         if need.beside_log_bytes:
             wanted += settings.snapshot_block_bytes  # earlier chunks may still be buffered
@@ -208,7 +208,7 @@ class Store:
 
     def is_prepared(self, steps: Sequence[Persist]) -> bool:
         """Whether the steps fit in preallocated WAL space: a fast write that needs no new space."""
-        need = need_of(steps)
+        need = need_of(steps, self._wal.state.hard_state)
         return not need.beside_log_bytes and self._wal.has_space_for(need.log_bytes)
 
     def prepare_log(self) -> Iterator[None]:

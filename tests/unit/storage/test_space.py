@@ -76,7 +76,7 @@ def test_votes_may_use_what_writes_may_not() -> None:
     """An eighth of the reserve is theirs."""
     node = running(MARGIN)
     node.store.persist([entries(node, 1, 600)])  # behind what was filled with zeros before
-    assert not node.store.has_capacity([entries(node, 1, 10)])
+    assert not node.store.has_capacity([entries(node, 1, 100)])
     votes = 0
     while node.store.has_capacity([step := node.step(hard_state=b"%d" % votes)]) and votes < 100:
         node.store.persist([step])
@@ -85,11 +85,22 @@ def test_votes_may_use_what_writes_may_not() -> None:
     assert node.disk.fault_counts().no_space == 0
 
 
+def test_a_long_hard_state_needs_its_room_in_every_group() -> None:
+    """That of Paxos grows with the gaps in its log."""
+    for free_bytes in range(0, 6_000, 61):
+        node = running(free_bytes)
+        if node.store.has_capacity([step := node.step(hard_state=bytes(1_000))]):
+            node.store.persist([step])
+        for _ in range(5):
+            node.store.seal()
+        assert node.disk.fault_counts().no_space == 0
+
+
 def test_a_part_of_a_snapshot_needs_its_own_room() -> None:
     """It is not written into the log, however much of that was filled before."""
     meta = SnapshotMeta(5, 1, b"members")
     chunk = SnapshotChunk(meta, 0, bytes(10_000), False, False, b"")
-    assert need_of([Persist(1, chunk=chunk)]).beside_log_bytes > 10_000
+    assert need_of([Persist(1, chunk=chunk)], None).beside_log_bytes > 10_000
     assert not running(10_000).store.has_capacity([Persist(1, chunk=chunk)])
     assert running(20_000).store.has_capacity([Persist(1, chunk=chunk)])
 
