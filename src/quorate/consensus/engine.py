@@ -224,6 +224,15 @@ class WasBusy(NamedTuple):
     duration_ms: int
 
 
+class Arriving(NamedTuple):
+    """Data arrives from our leader or from a follower, and may hold up its messages. Only for Raft.
+
+    Never needed for safety, and it may be wrong.
+    """
+
+    peer: int
+
+
 class SnapshotSaved(NamedTuple):
     """Our own snapshot at ``meta.index`` is durable; the log before it may be compacted.
 
@@ -276,6 +285,7 @@ Event: TypeAlias = (
     | Marks
     | DeferCommits
     | WasBusy
+    | Arriving
     | SnapshotSaved
     | SnapshotRead
     | LogRead

@@ -61,6 +61,7 @@ class Progress:
         "match_index",
         "next_index",
         "node_id",
+        "pulse_ms",
         "sent_commit",
         "snapshot",
         "snapshot_end",
@@ -91,6 +92,7 @@ class Progress:
         self.snapshot_end = (0, 0)  # index and epoch of the last snapshot that was sent
         self.snapshot_offset = 0
         self.snapshot_sent_ms = 0  # SNAPSHOT and DISK: when the last chunk was requested or sent
+        self.pulse_ms = 0  # when it last said that it is still receiving or working
         self.awaited = (0, 0)  # DISK: index and epoch of the last entry that was sent
         self._inflight: deque[tuple[int, int]] = deque()  # last index, payload bytes
         self._inflight_bytes = 0
@@ -174,6 +176,10 @@ class Progress:
         known = self.match_index + 1 if self.match_index else self.next_index
         self.become_probe(min(known, last_index + 1))
         self.has_denied = self.is_repairing = False  # it may be another process
+
+    def silence_ms(self, now_ms: int) -> int:
+        """For how long nothing has shown that the last chunk is still on its way."""
+        return now_ms - max(self.snapshot_sent_ms, self.pulse_ms)
 
     def is_stalled(self) -> bool:
         """Whether the oldest message in flight is the same as at the last call.

@@ -241,6 +241,11 @@ class PeerConnection:
         self._held_bytes = 0
         self._needed_bytes = _HEAD_BYTES
 
+    @property
+    def held_channel(self) -> int:
+        """The channel of the incomplete frame; that of the hello if there is none, or not yet."""
+        return self._held[0][_HEAD_BYTES - 1] if self._needed_bytes > _HEAD_BYTES else HELLO_CHANNEL
+
     def receive(self, chunk: bytes) -> list[tuple[int, bytes]]:
         """Consume bytes; return the frames that they complete. The hello goes to ``hello``.
 

@@ -40,6 +40,13 @@ class LinkFailed(NamedTuple):
     reason: str
 
 
+class LinkBusy(NamedTuple):
+    """More of a message from this peer has arrived, but not its end."""
+
+    peer: int
+    channel: int
+
+
 class FilesLost(NamedTuple):
     """Files of the data directory have vanished, or are all back."""
 
@@ -65,6 +72,7 @@ ReplicaControl: TypeAlias = (
     LinkOpened
     | LinkClosed
     | LinkFailed
+    | LinkBusy
     | DiskSpace
     | FilesLost
     | HardStatePersisted

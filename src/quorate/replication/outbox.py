@@ -9,9 +9,10 @@ the outbox probes with the oldest batch alone, with backoff. If only that batch 
 leader may lack the rest too, since it accepts nothing out of order; they follow in a growing
 window. If more are applied, nothing was lost.
 
-On a slow link, the resent batches delay this node's answers to the leader. A leader that needs them
-for its majority steps down, and the next one gets the same batches. So once several leaders in a
-row have applied nothing, the next one gets only the probe.
+On a slow link, a large batch is long on its way, so its probe waits longer. Resent batches also
+delay this node's votes, and its answers to a leader of an earlier release or of another engine than
+Raft, which then steps down. The next one gets the same batches. So once several leaders in a row
+have applied nothing, the next one gets only the probe.
 
 Invariants:
     * numbers are 1, 2, 3 ... ; pending ones are consecutive
@@ -29,6 +30,9 @@ from quorate.replication.batch import encode_sub_batch
 
 WAITS_MAX: Final = 4
 """Maximum backoff between probes, in resend intervals."""
+
+INTERVAL_BYTES: Final = 128 << 10
+"""What a slow link is expected to carry in one resend interval."""
 
 GROWTH: Final = 4
 """Factor by which the resend window grows each time all of it has been applied."""
@@ -77,8 +81,10 @@ class Outbox:
     def tick(self, now_ms: int) -> None:
         """Probe for lost batches if none has been applied for too long."""
         self._now_ms = now_ms
-        if self._pending and now_ms - self._progress_ms >= self._wait_ms:
-            self._probe()
+        if self._pending:
+            waits = 1 + len(self._pending[0][1]) // INTERVAL_BYTES
+            if now_ms - self._progress_ms >= waits * self._wait_ms:
+                self._probe()
 
     def submit(self, payload: bytes) -> int:
         """Queue a batch; return its number."""

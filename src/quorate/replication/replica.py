@@ -30,6 +30,7 @@ from typing import Final
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     NO_LEADER,
+    Arriving,
     ChangeMembership,
     Clock,
     DeferCommits,
@@ -55,6 +56,7 @@ from quorate.replication.barriers import ReadBarriers
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.controls import (
     FilesLost,
+    LinkBusy,
     LinkClosed,
     LinkFailed,
     LinkOpened,
@@ -268,6 +270,7 @@ class Replica(Replicated):
         elif channel == Channel.FORWARD:
             if self.leadership.leader == self.node_id:
                 self._proposer.admit(payload)
+                self.engine.step(Arriving(peer))
         elif channel == Channel.DIGEST:
             self._digests.receive(peer, payload)
             self._check_digests()
@@ -281,18 +284,8 @@ class Replica(Replicated):
     def control(self, event: ReplicaControl) -> None:
         """Handle a rare input."""
         match event:
-            case LinkOpened():
-                self.reporter.opened(event.peer, reports=event.reports)
-                self.engine.step(PeerOpened(event.peer, event.has_marks))
-                self.timekeeper.forget(event.peer)
-                if event.peer == self.leadership.leader:
-                    self._outbox.resend()
-            case LinkClosed():
-                self.reporter.closed(event.peer)
-                self.engine.step(PeerClosed(event.peer))
-                self.timekeeper.forget(event.peer)
-            case LinkFailed():
-                self.reporter.failed(event.peer, event.reason)
+            case LinkOpened() | LinkClosed() | LinkFailed() | LinkBusy():
+                self._follow_link(event)
             case DiskSpace():  # while the disk is full, proposals and snapshots are suspended
                 if self._is_disk_full is not event.is_full:
                     self._is_disk_full = self.reporter.is_disk_full = event.is_full
@@ -325,6 +318,25 @@ class Replica(Replicated):
                 self.engine.step(event)
             case _:
                 self.engine.step(event)
+
+    def _follow_link(self, event: LinkOpened | LinkClosed | LinkFailed | LinkBusy) -> None:
+        match event:
+            case LinkOpened():
+                self.reporter.opened(event.peer, reports=event.reports)
+                self.engine.step(PeerOpened(event.peer, event.has_marks))
+                self.timekeeper.forget(event.peer)
+                if event.peer == self.leadership.leader:
+                    self._outbox.resend()
+            case LinkClosed():
+                self.reporter.closed(event.peer)
+                self.engine.step(PeerClosed(event.peer))
+                self.timekeeper.forget(event.peer)
+            case LinkFailed():
+                self.reporter.failed(event.peer, event.reason)
+            case LinkBusy():  # on other channels, any node may send long messages to any other
+                is_leading = self.leadership.leader == self.node_id
+                if event.channel == (Channel.FORWARD if is_leading else _ENGINE):
+                    self.engine.step(Arriving(event.peer))
 
     def persisted(self, sequence: int) -> None:
         """Persistence step ``sequence`` and all before it are durable."""

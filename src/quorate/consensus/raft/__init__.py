@@ -82,6 +82,7 @@ In neither
     a log that is larger than memory             ``log_paging.evict``
     catching up while writes go on               ``catch_up.compact``
     signs of life during a long turn             ``busy.pulses``, ``busy.on_was_busy``
+    signs of life on a slow link                 ``busy.on_arriving``
     witnesses                                    ``sending.withheld``
     failover when a connection closes            ``election.on_leader_closed``
 """

@@ -1,4 +1,4 @@
-"""Keeps the leader while a node is in a long turn, such as that of a multi of a megabyte.
+"""Keeps the leader during long work: a turn or a transmission, as of a multi of a megabyte.
 
 A busy node reads no messages and gets no ticks. So it sends *pulses*, lest its peers time it out,
 and afterwards does not count that time as their silence. A pulse is a heartbeat, or the answer to
@@ -7,15 +7,19 @@ one, without a round or a commit index: it confirms no read and renews no lease.
 Between long turns the node does read. So a silence is no longer excused once it has lasted for
 ``EXCUSED_TURNS`` of them, and for an election timeout after the first. For each silence,
 ``state.excuses`` has the timer as it was left, the end of that first turn, and the number of turns.
+
+On a slow link, heartbeats wait behind the leader's entries, and answers behind a follower's
+batches. So the data that arrives counts as a pulse.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from quorate.consensus.engine import NO_LEADER, WasBusy
+from quorate.consensus.engine import NO_LEADER, Arriving, WasBusy
+from quorate.consensus.raft import follower
 from quorate.consensus.raft.messages import Heartbeat, HeartbeatReply, RaftMessage
-from quorate.consensus.raft.state import RaftState
+from quorate.consensus.raft.state import RaftState, Role
 
 EXCUSED_TURNS: Final = 3
 """A heartbeat falls due in one turn, leaves after the second, and is answered during the third."""
@@ -58,3 +62,19 @@ def on_was_busy(state: RaftState, event: WasBusy) -> None:
         delay_ms = excused_ms(state.leader, state.timer.heard_leader_ms)
         state.timer.heard_leader_ms += delay_ms
         state.timer.deadline_ms += delay_ms
+
+
+def on_arriving(state: RaftState, event: Arriving) -> None:
+    """Count the peer as heard; a follower answers at most once per heartbeat."""
+    leading, timer = state.leading, state.timer
+    if leading is not None:
+        if event.peer in leading.progress:
+            leading.actives[event.peer] = state.now_ms
+    elif (
+        state.role is Role.FOLLOWER
+        and event.peer == state.leader
+        and not timer.is_leader_gone
+        and state.now_ms - timer.heard_leader_ms >= state.settings.heartbeat_ms
+    ):
+        follower.hear_leader(state, event.peer)
+        state.send(event.peer, HeartbeatReply(state.term, 0))

@@ -23,6 +23,7 @@ from typing import Any, Final
 
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
+    Arriving,
     ChangeMembership,
     Clock,
     DeferCommits,
@@ -387,6 +388,7 @@ _ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
     DiskSpace: _on_disk_space,
     Marks: forgetting.on_marks,
     WasBusy: busy.on_was_busy,
+    Arriving: busy.on_arriving,
     DeferCommits: sending.on_defer_commits,
     SnapshotSaved: _on_snapshot_saved,
     SnapshotRead: _on_snapshot_read,

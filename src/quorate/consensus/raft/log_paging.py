@@ -141,6 +141,6 @@ def on_acknowledged(state: RaftState, leading: LeaderState, peer: Progress) -> N
 
 def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
-    is_silent = state.now_ms - peer.snapshot_sent_ms >= state.settings.election_timeout_ms
+    is_silent = peer.silence_ms(state.now_ms) >= state.settings.election_timeout_ms
     if is_silent and peer.node_id not in leading.snapshots_waiting:
         read_next(state, leading, peer)

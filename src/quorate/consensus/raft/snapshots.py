@@ -162,7 +162,7 @@ def stored_up_to(
 
 def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
-    if state.now_ms - peer.snapshot_sent_ms < state.settings.election_timeout_ms:
+    if peer.silence_ms(state.now_ms) < state.settings.election_timeout_ms:
         return
     if peer.node_id in leading.snapshots_waiting:
         return  # held back by our own rate limit

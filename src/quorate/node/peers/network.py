@@ -44,6 +44,7 @@ from quorate.node.peers.requests import Answer, AnsweringSide
 from quorate.node.security.identity import names_nodes
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_frame
+from quorate.replication.controls import LinkBusy
 from quorate.service.controls import NodeAddresses
 from quorate.service.server import CoordinationServer
 
@@ -279,6 +280,8 @@ class IncomingConnection(asyncio.Protocol):
                     self._network.obey(node_id, decode_verdict(payload))
                     return
                 server.peer_received(node_id, channel, payload)
+            if node_id and not frames:
+                server.control(LinkBusy(node_id, self._receiver.held_channel))
         except RemoteProtocolError as error:
             who = f"node {self._node_id}" if self._node_id else "an unidentified peer"
             LINK_DROPPED.log(who=who, address=self._host, error=error)

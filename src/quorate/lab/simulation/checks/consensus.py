@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 from zlib import crc32
 
 from quorate.consensus.engine import (
+    Arriving,
     Effects,
     Engine,
     Event,
@@ -453,7 +454,9 @@ class ObservedEngine:
         checker = self._checker
         if type(event) is Tick:
             self._count_silence(event.now_ms)
-        elif type(event) is Received and event.sender == self._follows:
+        elif (type(event) is Received and event.sender == self._follows) or (
+            type(event) is Arriving and event.peer == self._follows
+        ):
             self._silent_ms = 0
         if self._established and type(event) is Propose:
             checker.on_propose(self._node_id, self._epoch, event.payload, self._delivered)

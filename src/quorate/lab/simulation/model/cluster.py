@@ -30,7 +30,7 @@ from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.lab.simulation.model.host import Build, Host, HostSettings, WrapEngine
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.model.member_tasks import Supervision
-from quorate.lab.simulation.model.network import VirtualNetwork
+from quorate.lab.simulation.model.network import PART, VirtualNetwork
 from quorate.lab.simulation.model.operator import Operator
 from quorate.lab.simulation.model.outsiders import Outsiders, is_led
 from quorate.lab.simulation.model.peer_ports import PeerPorts
@@ -771,7 +771,11 @@ class VirtualCluster:
     def _deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         self.world.mark(payload)
         reverts = self.reverts
-        if reverts.unaware and not reverts.may_deliver(sender, receiver, channel, payload):
+        if (
+            reverts.unaware
+            and payload != PART
+            and not reverts.may_deliver(sender, receiver, channel, payload)
+        ):
             self.network.note_lost()
             return
         self.links.deliver(sender, receiver, channel, payload)

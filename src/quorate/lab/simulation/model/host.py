@@ -56,6 +56,7 @@ from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.faults.ambush import FORWARDS, SNAPSHOTS
 from quorate.lab.simulation.model.clocks import DiskTiming, VirtualClock
 from quorate.lab.simulation.model.disk import VirtualDisk
+from quorate.lab.simulation.model.network import PART
 from quorate.lab.simulation.model.peer_ports import PeerPorts
 from quorate.lab.simulation.model.runner import VirtualRunner
 from quorate.lab.simulation.model.runners import Runners
@@ -67,7 +68,7 @@ from quorate.lab.simulation.model.start_up import (
 )
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.world import World
-from quorate.replication.controls import ReplicaControl, SnapshotFailed
+from quorate.replication.controls import LinkBusy, ReplicaControl, SnapshotFailed
 from quorate.replication.marks import last_marks_note
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, SnapshotJob, Turn
@@ -673,6 +674,9 @@ class Host:
             return
         if self.paused or self._is_busy:
             self._post(partial(self.receive, sender, channel, payload))
+            return
+        if payload == PART:
+            self.control(LinkBusy(sender, channel))
             return
         if self._message_us:
             self._work(self._message_us * (1 + len(payload) // 1_000))

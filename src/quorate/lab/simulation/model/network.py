@@ -27,6 +27,11 @@ HELD_MESSAGES_MAX = 2_000
 PERIOD_US_MIN = 2
 """Minimum flap period; the link is down for one half and up for the other."""
 
+PART = b""
+"""The payload that stands for a part of a message, which arrives every ``PART_US``."""
+
+PART_US = 30_000
+
 _FATE_MASK = (1 << FATE_BITS) - 1
 
 
@@ -101,7 +106,18 @@ class VirtualNetwork:
         delay = link.low_us + ((fate >> FATE_BITS) * link.span_us >> FATE_BITS)
         if link.is_ordered:
             delay = self._in_order(link, delay, len(payload))
+            self._send_parts(link, delay, channel, len(payload))
         self._world.after(delay, partial(self._arrive, link, channel, payload))
+
+    def _send_parts(self, link: Link, delay_us: int, channel: int, size_bytes: int) -> None:
+        """Let the receiver notice a long message while it arrives."""
+        if link.bytes_per_ms:
+            for early_us in range(PART_US, size_bytes * 1_000 // link.bytes_per_ms, PART_US):
+                self._world.after(delay_us - early_us, partial(self._arrive_part, link, channel))
+
+    def _arrive_part(self, link: Link, channel: int) -> None:
+        if not link.is_blocked:
+            self._deliver(link.sender, link.receiver, channel, PART)
 
     def _send_with_fault(self, link: Link, fate: int, channel: int, payload: bytes) -> None:
         """Slow path of ``send``: the message suffers a fault or the link is blocked."""
@@ -128,6 +144,7 @@ class VirtualNetwork:
             self._faults["delayed"] += luck >= link.duplication
             delay += self._draw(link.delay_us + 1)
         delay = self._in_order(link, delay, len(payload))
+        self._send_parts(link, delay, channel, len(payload))
         self._world.after(delay, partial(self._arrive, link, channel, payload))
 
     def _in_order(self, link: Link, delay_us: int, size_bytes: int) -> int:

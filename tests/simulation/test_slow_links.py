@@ -1,0 +1,128 @@
+"""A message may take many election timeouts to cross a link between nodes."""
+
+import asyncio
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+import quorate
+from quorate.consensus.engine import Arriving
+from quorate.consensus.progress import Progress
+from quorate.consensus.raft import engine
+from quorate.replication import outbox
+from support.mutants import catches
+from support.virtual_time import in_virtual_time, until
+
+VALUE = Random(1).randbytes(1_000_000)
+BYTES_PER_MS = 250
+VALUE_SECONDS = len(VALUE) / BYTES_PER_MS / 1_000
+
+
+def ignores_what_is_arriving(patches):
+    patches.put(engine, "_ON_EVENT", {**engine._ON_EVENT, Arriving: lambda *_: None})
+
+
+def probes_with_any_batch_as_soon(patches):
+    patches.put(outbox, "INTERVAL_BYTES", 1 << 40)
+
+
+def repeats_chunks_that_are_arriving(patches):
+    patches.put(Progress, "silence_ms", lambda peer, now_ms: now_ms - peer.snapshot_sent_ms)
+
+
+def slow_down(cluster):
+    """Limit the bandwidth of all links; return the leader and the followers."""
+    network, leader = cluster.groups[1].network, cluster.leader()
+    network._bytes_per_ms = BYTES_PER_MS
+    for link in network._links.values():
+        link.bytes_per_ms = BYTES_PER_MS
+    network._refresh()
+    return leader, *(node for node in cluster.nodes() if node is not leader)
+
+
+def now():
+    return asyncio.get_running_loop().time()
+
+
+async def write(cluster, node, values):
+    """Write these in turn, and then a byte; return the seconds that it took."""
+    async with cluster.connect(cluster.address(node), session_timeout_ms=40_000) as client:
+        start, epoch = now(), node.replica.leadership.epoch
+        try:
+            for number, value in enumerate([*values, b"x"]):
+                await client.create(f"/{number}", value)
+        except quorate.ConnectionLost as error:
+            pytest.fail(str(error))
+        assert node.replica.leadership.epoch == epoch
+        return now() - start
+
+
+@catches(ignores_what_is_arriving)
+@in_virtual_time(nodes=3)
+async def test_a_large_write_at_the_leader_costs_no_election(cluster):
+    """The followers hear no heartbeat meanwhile, and the leader no answer."""
+    leader, *_ = slow_down(cluster)
+    assert VALUE_SECONDS < await write(cluster, leader, [VALUE]) < 1.2 * VALUE_SECONDS
+
+
+@catches(ignores_what_is_arriving, probes_with_any_batch_as_soon)
+@in_virtual_time(nodes=3)
+async def test_a_large_write_at_a_follower_that_the_leader_needs(cluster):
+    """It crosses the link in each direction, and at most one probe repeats it."""
+    _, follower, other = slow_down(cluster)
+    with cluster.stop(other):
+        assert await write(cluster, follower, [VALUE]) < 3.2 * VALUE_SECONDS
+
+
+@catches(ignores_what_is_arriving)
+@in_virtual_time(nodes=3)
+async def test_many_small_writes_at_a_follower_that_the_leader_needs(cluster):
+    """Each is short, but the follower's answers wait behind all of them."""
+    _, follower, other = slow_down(cluster)
+    async with cluster.connect(cluster.address(follower)) as client:
+        with cluster.stop(other):
+            epoch, writes = follower.replica.leadership.epoch, []
+            for number in range(200):
+                writes.append(asyncio.ensure_future(client.create(f"/{number}", VALUE[:2_000])))
+                await asyncio.sleep(0.002)
+            await asyncio.gather(*writes)
+            assert follower.replica.leadership.epoch == epoch
+
+
+@catches(repeats_chunks_that_are_arriving)
+@pytest.mark.parametrize("snapshot_bytes_min", [1 << 30, 1])
+def test_a_follower_catches_up_and_gets_each_chunk_once(snapshot_bytes_min):
+    """From the log on the leader's disk, or from its snapshot."""
+
+    @in_virtual_time(nodes=3, replica={"snapshot_bytes_min": snapshot_bytes_min})
+    async def catch_up(cluster):
+        leader, late, _ = slow_down(cluster)
+        state = leader.replica.engine.state
+        state.settings = replace(
+            state.settings, snapshot_chunk_bytes=1 << 20, log_memory_bytes=1, log_keep_entries=0
+        )
+        with cluster.stop(late):
+            await write(cluster, leader, [VALUE, VALUE[::-1]])
+        start, index = now(), leader.replica.applied_index
+        await until(lambda: late.alive and late.replica.applied_index >= index)
+        assert late.replica.statistics().snapshots_installed == (snapshot_bytes_min == 1)
+        link = cluster.groups[1].network.link(leader.number, late.number)
+        assert link.free_us / 1e6 - now() < 0.1, "copies are still on their way"
+        assert now() - start < 2.5 * VALUE_SECONDS
+
+    catch_up()
+
+
+@in_virtual_time(nodes=3)
+async def test_a_leader_that_is_cut_off_in_a_large_message_is_replaced(cluster):
+    """What has arrived of it counts for one election timeout."""
+    leader, follower, _ = slow_down(cluster)
+    async with cluster.connect(cluster.address(leader)) as client:
+        lost = asyncio.ensure_future(client.create("/large", VALUE))
+        await asyncio.sleep(VALUE_SECONDS / 4)
+        cluster.groups[1].network.isolate(leader.number)
+        await asyncio.sleep(1.5)
+        assert leader.replica.leadership.leader == 0
+        assert follower.replica.leadership.leader not in (0, leader.node_id)
+        lost.cancel()
