@@ -407,7 +407,7 @@ class RaftCluster:
         """Confirm what a disk still takes that has space for terms and votes only."""
         node = self.nodes[node_id]
         waiting = [pending.persist for pending in node.pending]
-        steps, is_ahead = next_write(waiting, lambda steps: need_of(steps).is_small)
+        steps, is_ahead = next_write(waiting, lambda steps: need_of(steps, None).is_small)
         if not is_ahead:
             for _ in steps:
                 self.persist(node_id)

@@ -9,7 +9,7 @@ import pytest
 from quorate.errors import InvariantBroken
 from quorate.lab.simulation.model import links
 from quorate.lab.simulation.model.links import LinkQuality, receive_damaged
-from quorate.lab.simulation.model.network import HELD_MESSAGES_MAX, VirtualNetwork
+from quorate.lab.simulation.model.network import HELD_MESSAGES_MAX, PART, VirtualNetwork
 from quorate.lab.simulation.world import World
 from quorate.protocol import peer
 
@@ -125,7 +125,7 @@ def test_a_narrow_link_carries_one_message_after_the_other():
     net.world.run(10_000_000)
     arrived = {(sender, len(payload)): at_us for at_us, sender, _, payload in net.arrived}
     assert 1_000 < arrived[2, 10] < 1_400
-    assert [size for _, size in arrived if _ == 1] == [5_000, 10, 1_000]
+    assert [size for _, size in arrived if _ == 1] == [len(PART), 5_000, 10, 1_000]
     for size, carried_us in ((5_000, 500_000), (10, 501_000), (1_000, 601_000)):
         assert carried_us + 100 <= arrived[1, size] <= carried_us + 300
 

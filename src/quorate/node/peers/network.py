@@ -280,8 +280,8 @@ class IncomingConnection(asyncio.Protocol):
                     self._network.obey(node_id, decode_verdict(payload))
                     return
                 server.peer_received(node_id, channel, payload)
-            if node_id and not frames:
-                server.control(LinkBusy(node_id, self._receiver.held_channel))
+            if not frames and (channel := self._receiver.held_channel) != HELLO_CHANNEL and node_id:
+                server.control(LinkBusy(node_id, channel))
         except RemoteProtocolError as error:
             who = f"node {self._node_id}" if self._node_id else "an unidentified peer"
             LINK_DROPPED.log(who=who, address=self._host, error=error)
