@@ -8,8 +8,7 @@ import pytest
 
 import quorate
 from quorate.consensus.engine import Arriving
-from quorate.consensus.progress import Progress
-from quorate.consensus.raft import engine
+from quorate.consensus.raft import catch_up, engine, reads
 from quorate.replication import outbox
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
@@ -23,12 +22,20 @@ def ignores_what_is_arriving(patches):
     patches.put(engine, "_ON_EVENT", {**engine._ON_EVENT, Arriving: lambda *_: None})
 
 
-def probes_with_any_batch_as_soon(patches):
-    patches.put(outbox, "INTERVAL_BYTES", 1 << 40)
+def probes_without_a_barrier(patches):
+    patches.put(outbox, "BARRIERS", 0)
+
+
+def forgets_reads_that_are_overdue(patches):
+    def on_tick(state):
+        if state.now_ms >= state.forwarded.deadline_ms:
+            state.fail_forwarded_reads()
+
+    patches.put(reads, "on_tick", on_tick)
 
 
 def repeats_chunks_that_are_arriving(patches):
-    patches.put(Progress, "silence_ms", lambda peer, now_ms: now_ms - peer.snapshot_sent_ms)
+    patches.put(catch_up, "is_chunk_lost", lambda *_: True)
 
 
 def slow_down(cluster):
@@ -66,13 +73,13 @@ async def test_a_large_write_at_the_leader_costs_no_election(cluster):
     assert VALUE_SECONDS < await write(cluster, leader, [VALUE]) < 1.2 * VALUE_SECONDS
 
 
-@catches(ignores_what_is_arriving, probes_with_any_batch_as_soon)
+@catches(ignores_what_is_arriving, probes_without_a_barrier)
 @in_virtual_time(nodes=3)
 async def test_a_large_write_at_a_follower_that_the_leader_needs(cluster):
-    """It crosses the link in each direction, and at most one probe repeats it."""
+    """It crosses the link once in each direction."""
     _, follower, other = slow_down(cluster)
     with cluster.stop(other):
-        assert await write(cluster, follower, [VALUE]) < 3.2 * VALUE_SECONDS
+        assert await write(cluster, follower, [VALUE]) < 2.2 * VALUE_SECONDS
 
 
 @catches(ignores_what_is_arriving)
@@ -90,13 +97,63 @@ async def test_many_small_writes_at_a_follower_that_the_leader_needs(cluster):
             assert follower.replica.leadership.epoch == epoch
 
 
+@catches(probes_without_a_barrier)
+@pytest.mark.parametrize("size_bytes", [20_000, 200_000])
+def test_a_burst_of_writes_at_a_follower_is_forwarded_once(size_bytes):
+    """They are applied one by one, as after a loss."""
+
+    @in_virtual_time(nodes=3)
+    async def story(cluster):
+        _, follower, _ = slow_down(cluster)
+        async with cluster.connect(cluster.address(follower), session_timeout_ms=40_000) as client:
+            paths = [f"/{number}" for number in range(len(VALUE) // size_bytes)]
+            writes = []
+            for path in paths:
+                writes.append(asyncio.ensure_future(client.create(path, VALUE[:size_bytes])))
+                await asyncio.sleep(0.002)
+            await asyncio.gather(*writes)
+            await asyncio.sleep(3 * VALUE_SECONDS)
+            assert cluster.leader().replica.statistics().batches_dropped <= 1
+
+    story()
+
+
+@in_virtual_time(nodes=3)
+async def test_a_large_batch_that_is_lost_is_soon_sent_again(cluster):
+    """On a fast link, the barriers cost two round trips."""
+    leader, network = cluster.leader(), cluster.groups[1].network
+    follower = next(node for node in cluster.nodes() if node is not leader)
+    async with cluster.connect(cluster.address(follower)) as client:
+        network.cut(follower.number, leader.number)
+        start, lost = now(), asyncio.ensure_future(client.create("/large", VALUE))
+        await asyncio.sleep(0.1)
+        network.heal()
+        await lost
+        assert 0.5 < now() - start < 0.7
+
+
+@catches(forgets_reads_that_are_overdue)
+@in_virtual_time(nodes=3)
+async def test_a_sync_at_a_follower_returns_while_the_link_stays_full(cluster):
+    """Every answer of the leader takes longer than an election timeout."""
+    leader, follower, _ = slow_down(cluster)
+    async with cluster.connect(cluster.address(follower)) as reader:
+        writer = asyncio.ensure_future(write(cluster, leader, [VALUE[:300_000]] * 8))
+        await asyncio.sleep(0.3)
+        start = now()
+        await reader.sync()
+        waited_seconds = now() - start
+        await writer
+        assert waited_seconds < 3
+
+
 @catches(repeats_chunks_that_are_arriving)
 @pytest.mark.parametrize("snapshot_bytes_min", [1 << 30, 1])
 def test_a_follower_catches_up_and_gets_each_chunk_once(snapshot_bytes_min):
     """From the log on the leader's disk, or from its snapshot."""
 
     @in_virtual_time(nodes=3, replica={"snapshot_bytes_min": snapshot_bytes_min})
-    async def catch_up(cluster):
+    async def story(cluster):
         leader, late, _ = slow_down(cluster)
         state = leader.replica.engine.state
         state.settings = replace(
@@ -111,7 +168,7 @@ def test_a_follower_catches_up_and_gets_each_chunk_once(snapshot_bytes_min):
         assert link.free_us / 1e6 - now() < 0.1, "copies are still on their way"
         assert now() - start < 2.5 * VALUE_SECONDS
 
-    catch_up()
+    story()
 
 
 @in_virtual_time(nodes=3)

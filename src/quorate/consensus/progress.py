@@ -53,6 +53,7 @@ class Progress:
         "_stall_mark",
         "asked_round",
         "awaited",
+        "chunk_round",
         "has_denied",
         "is_paused",
         "is_reading",
@@ -61,7 +62,6 @@ class Progress:
         "match_index",
         "next_index",
         "node_id",
-        "pulse_ms",
         "sent_commit",
         "snapshot",
         "snapshot_end",
@@ -69,6 +69,7 @@ class Progress:
         "snapshot_sent_ms",
         "state",
         "term_query",
+        "unechoed_ms",
         "wants_commits",
     )
 
@@ -92,7 +93,8 @@ class Progress:
         self.snapshot_end = (0, 0)  # index and epoch of the last snapshot that was sent
         self.snapshot_offset = 0
         self.snapshot_sent_ms = 0  # SNAPSHOT and DISK: when the last chunk was requested or sent
-        self.pulse_ms = 0  # when it last said that it is still receiving or working
+        self.chunk_round = 0  # the last heartbeat round before that chunk
+        self.unechoed_ms = 0  # when it was last overdue, with no later round echoed
         self.awaited = (0, 0)  # DISK: index and epoch of the last entry that was sent
         self._inflight: deque[tuple[int, int]] = deque()  # last index, payload bytes
         self._inflight_bytes = 0
@@ -176,10 +178,6 @@ class Progress:
         known = self.match_index + 1 if self.match_index else self.next_index
         self.become_probe(min(known, last_index + 1))
         self.has_denied = self.is_repairing = False  # it may be another process
-
-    def silence_ms(self, now_ms: int) -> int:
-        """For how long nothing has shown that the last chunk is still on its way."""
-        return now_ms - max(self.snapshot_sent_ms, self.pulse_ms)
 
     def is_stalled(self) -> bool:
         """Whether the oldest message in flight is the same as at the last call.

@@ -9,10 +9,13 @@ the outbox probes with the oldest batch alone, with backoff. If only that batch 
 leader may lack the rest too, since it accepts nothing out of order; they follow in a growing
 window. If more are applied, nothing was lost.
 
-On a slow link, a large batch is long on its way, so its probe waits longer. Resent batches also
-delay this node's votes, and its answers to a leader of an earlier release or of another engine than
-Raft, which then steps down. The next one gets the same batches. So once several leaders in a row
-have applied nothing, the next one gets only the probe.
+On a slow link, a timeout may also mean that the batches are still on their way. So if much is
+pending, the probe waits for read barriers, which queue behind them in both directions.
+
+There, resent batches also delay this node's votes, and its answers to a leader that does not count
+batches as answers (``consensus/raft/busy.py``). That leader steps down, and the next one gets the
+same batches. So once several leaders in a row have applied nothing, the next one gets only the
+probe.
 
 Invariants:
     * numbers are 1, 2, 3 ... ; pending ones are consecutive
@@ -31,8 +34,11 @@ from quorate.replication.batch import encode_sub_batch
 WAITS_MAX: Final = 4
 """Maximum backoff between probes, in resend intervals."""
 
-INTERVAL_BYTES: Final = 128 << 10
-"""What a slow link is expected to carry in one resend interval."""
+FEW_BYTES_MAX: Final = 16 << 10
+"""With no more than this pending, a probe waits for no read barrier."""
+
+BARRIERS: Final = 2
+"""The first arrives behind a batch, but its answer may leave before the batch is committed."""
 
 GROWTH: Final = 4
 """Factor by which the resend window grows each time all of it has been applied."""
@@ -62,6 +68,9 @@ class Outbox:
         self._number_sent = 0  # newest batch sent before the window was limited
         self._fruitless = 0  # resends since a batch was last applied
         self._now_ms = self._progress_ms = 0
+        self._barriers_since_ms = -1  # the ``_progress_ms`` to which the next field applies
+        self._barriers_due = 0
+        self.awaits_barrier = False
         self.number_last = 0
         self.bytes_pending = 0
 
@@ -78,13 +87,28 @@ class Outbox:
         """Number of the newest batch that is no longer pending."""
         return self.number_last - len(self._pending)
 
-    def tick(self, now_ms: int) -> None:
-        """Probe for lost batches if none has been applied for too long."""
+    def tick(self, now_ms: int) -> bool:
+        """Probe for lost batches if none has been applied for too long.
+
+        Returns:
+            Whether to ask for a read barrier, and to call ``on_barrier`` once it is released.
+        """
         self._now_ms = now_ms
-        if self._pending:
-            waits = 1 + len(self._pending[0][1]) // INTERVAL_BYTES
-            if now_ms - self._progress_ms >= waits * self._wait_ms:
-                self._probe()
+        if not self._pending or now_ms - self._progress_ms < self._wait_ms:
+            return False
+        if self._barriers_since_ms != self._progress_ms:  # a new wait: earlier ones prove nothing
+            self._barriers_since_ms = self._progress_ms
+            self._barriers_due = BARRIERS + self.awaits_barrier
+        if self.bytes_pending <= FEW_BYTES_MAX or not self._barriers_due:
+            self._probe()
+            return False
+        is_asked, self.awaits_barrier = self.awaits_barrier, True
+        return not is_asked
+
+    def on_barrier(self) -> None:
+        """The read barrier that ``tick`` asked for is released."""
+        self.awaits_barrier = False
+        self._barriers_due -= 1
 
     def submit(self, payload: bytes) -> int:
         """Queue a batch; return its number."""

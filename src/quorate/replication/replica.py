@@ -87,6 +87,9 @@ from quorate.replication.timekeeper import Timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, SnapshotJob, Turn
 from quorate.replication.zxid_floor import is_floor_due
 
+_OUTBOX: Final = "outbox"
+"""The token of the outbox's read barriers."""
+
 # Comparing with an enum member is slow, compiled or not.
 _ENGINE: Final = int(Channel.ENGINE)
 _BATCH: Final = int(EntryKind.BATCH)
@@ -213,7 +216,8 @@ class Replica(Replicated):
         if self.log_state.wait_ms:
             self._end_restore_wait()
         self._proposer.tick()
-        self._outbox.tick(now_ms)
+        if self._outbox.tick(now_ms):
+            self._barriers.unanswered.append(_OUTBOX)
         if self._barriers.unanswered and self.leadership.leader != NO_LEADER:
             self._retry_barriers()
 
@@ -621,7 +625,11 @@ class Replica(Replicated):
 
     def _release_barriers(self, turn: Turn) -> None:
         if self._barriers_waiting and not self._is_witness:  # a witness cannot serve reads
-            turn.released += self._barriers.release(self.applied_index)
+            released = self._barriers.release(self.applied_index)
+            if self._outbox.awaits_barrier and _OUTBOX in released:
+                released.remove(_OUTBOX)
+                self._outbox.on_barrier()
+            turn.released += released
 
     def _on_leadership(self, leadership: Leadership, turn: Turn) -> None:
         before, self.leadership = self.leadership, leadership

@@ -44,8 +44,10 @@ STUCK_INTERVALS: Final = 5
 """A member that is behind and stores nothing for this long is stuck."""
 
 _NEVER_MS: Final = 1 << 61
-_SILENT: Final = "connected, but nothing arrives"
-_SLOW: Final = "a round trip takes too long for an election; raise election_timeout"
+_SILENT: Final = "connected, but no report arrives; the link is full or broken"
+_SLOW: Final = (
+    "a round trip takes too long for an election; unless the link is full, raise election_timeout"
+)
 _TRIPS: Final = 2  # must agree: one may be a pause of either process
 _TRIP_ERROR_MS: Final = 25  # times are those of ticks
 

@@ -337,18 +337,47 @@ def test_6_4_an_answer_from_an_earlier_life_releases_nothing() -> None:
     assert "fresh" in cluster.reads_done
 
 
-def test_6_4_a_forwarded_read_fails_when_nobody_answers_or_the_leader_changes() -> None:
+def test_6_4_a_forwarded_read_is_repeated_until_it_is_answered() -> None:
+    """One request stands for all reads that wait, and gets an index that is new enough for each."""
+    cluster = RaftCluster(3)
+    cluster.elect(1)
+    cluster.drop_if = lambda letter: isinstance(letter.message, ReadRequest)
+    cluster.read(2, "first")
+    cluster.propose(1, "between")
+    cluster.run(600)
+    cluster.read(2, "second")
+    cluster.run(600)
+    assert not cluster.reads_done
+    cluster.drop_if = lambda _: False
+    cluster.run(600)
+    committed = cluster.nodes[1].state.commit_index
+    assert cluster.reads_done == {"first": committed, "second": committed}
+
+
+def test_6_4_a_forwarded_read_fails_when_the_leader_changes() -> None:
     """No read waits for ever: the driver gets it back and asks again."""
     cluster = RaftCluster(3)
     cluster.elect(1)
     cluster.drop_if = lambda letter: isinstance(letter.message, ReadRequest)
-    cluster.read(2, "lost")
-    cluster.run(600)
-    assert cluster.reads_failed == ["lost"]
     cluster.read(2, "deposed")
     cluster.transfer(1, 3)
     cluster.settle()
-    assert cluster.reads_failed == ["lost", "deposed"]
+    assert cluster.reads_failed == ["deposed"]
+
+
+def test_6_4_a_late_reply_serves_no_read_that_began_after_its_request() -> None:
+    """Its index may lack a write that was acknowledged before the later read."""
+    cluster = RaftCluster(3)
+    cluster.elect(1)
+    cluster.drop_if = lambda letter: isinstance(letter.message, ReadRequest)
+    numbers = []
+    for token in ("first", "second", "third"):
+        cluster.read(2, token)
+        cluster.settle()
+        numbers.append(cluster.nodes[2].state.forwarded.number)
+    cluster.step(2, Received(1, ReadReply(1, numbers[1], cluster.nodes[1].state.commit_index)))
+    cluster.settle()
+    assert set(cluster.reads_done) == {"first", "second"}
 
 
 def test_6_4_an_echo_of_a_round_that_never_was_is_ignored() -> None:

@@ -49,6 +49,20 @@ def on_progress(state: RaftState, leading: LeaderState, peer: Progress, chunk_by
     straggler.answered_bytes = end_bytes
 
 
+def is_chunk_lost(state: RaftState, leading: LeaderState, peer: Progress) -> bool:
+    """Whether to repeat a chunk that has not been answered for an election timeout.
+
+    Until the member echoes a later heartbeat, the chunk may still be on its way over a slow link.
+    After that, the member needs time to store it.
+    """
+    if state.now_ms - peer.unechoed_ms < state.settings.election_timeout_ms:
+        return False
+    if leading.rounds[peer.node_id] > peer.chunk_round:
+        return True
+    peer.unechoed_ms = state.now_ms
+    return False
+
+
 def chunk_size(leading: LeaderState, peer: Progress, chunk_bytes: int) -> int:
     """The size of this member's next chunk, given the usual one."""
     straggler = leading.stragglers.get(peer.node_id)

@@ -58,7 +58,8 @@ class ForwardedReads:
 
     number: int  # of the last request; starts at random, so that no reply to an earlier run matches
     unsent: list[Hashable] = field(default_factory=list)  # to be forwarded at the next take
-    waiting: dict[int, tuple[int, list[Hashable]]] = field(default_factory=dict)  # with a deadline
+    waiting: dict[int, list[Hashable]] = field(default_factory=dict)  # by the request's number
+    deadline_ms: int = 0  # for an answer to the last request
 
 
 @dataclass(slots=True)

@@ -105,7 +105,7 @@ def on_read(state: RaftState, leading: LeaderState, event: LogRead) -> Append | 
         unused = charged - sum(len(entry.payload) for entry in entries)
         state.snapshot_budget_millibytes += 1000 * max(0, unused)
     peer.is_reading = False
-    peer.snapshot_sent_ms = state.now_ms
+    peer.snapshot_sent_ms, peer.chunk_round = state.now_ms, state.round
     peer.awaited = (entries[-1].index, entries[-1].epoch)
     return Append(state.term, previous, epoch, state.commit_index, list(entries))
 
@@ -141,6 +141,7 @@ def on_acknowledged(state: RaftState, leading: LeaderState, peer: Progress) -> N
 
 def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
-    is_silent = peer.silence_ms(state.now_ms) >= state.settings.election_timeout_ms
-    if is_silent and peer.node_id not in leading.snapshots_waiting:
+    is_silent = state.now_ms - peer.snapshot_sent_ms >= state.settings.election_timeout_ms
+    is_waiting = peer.node_id in leading.snapshots_waiting
+    if is_silent and not is_waiting and catch_up.is_chunk_lost(state, leading, peer):
         read_next(state, leading, peer)

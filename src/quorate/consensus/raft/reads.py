@@ -8,7 +8,9 @@ committed entry yet does not know the commit index, so reads wait for that first
 With ``lease_reads`` a leader that holds a lease (``leases.py``) needs no round: it answers if a
 clock reading taken after the request arrived is within the lease.
 
-Followers ask their leader for a read index; all reads of one turn share one request.
+Followers ask their leader for a read index; all reads of one turn share one request. A reply also
+serves the earlier requests, so only the newest is repeated. It keeps its number, because on a slow
+link every reply comes late.
 
 Numbers are never reused, so a stale reply cannot match: rounds count up for the life of the process
 and are only valid within one term (a process leads a term at most once); a follower's request
@@ -137,20 +139,21 @@ def forward(state: RaftState) -> None:
         return
     assert state.leader not in (NO_LEADER, state.node_id), "there is a leader to ask"
     state.forwarded.number += 1
-    deadline = state.now_ms + state.settings.election_timeout_ms
-    state.forwarded.waiting[state.forwarded.number] = (deadline, state.forwarded.unsent)
+    state.forwarded.waiting[state.forwarded.number] = state.forwarded.unsent
     state.forwarded.unsent = []
-    state.send(state.leader, ReadRequest(state.term, state.forwarded.number))
+    _ask_leader(state)
 
 
 def on_read_reply(state: RaftState, sender: int, message: ReadReply) -> None:
-    """Complete or fail the forwarded reads that this reply answers."""
+    """Complete or fail the forwarded reads that began before the request of this reply."""
     del sender  # the number is proof enough: only the leader we asked knows it
-    waiting = state.forwarded.waiting.pop(message.number, None)
-    if waiting is None:
+    waiting = state.forwarded.waiting
+    if message.number not in waiting:
         state.ignore("answer to a read that no longer waits")
         return
-    _, tokens = waiting
+    tokens: list[Hashable] = []
+    while message.number in waiting:
+        tokens += waiting.pop(next(iter(waiting)))  # numbers are inserted in order
     if message.index == 0:
         state.out.barriers_failed.extend(tokens)
     else:
@@ -158,12 +161,11 @@ def on_read_reply(state: RaftState, sender: int, message: ReadReply) -> None:
 
 
 def on_tick(state: RaftState) -> None:
-    """Fail forwarded reads that were not answered: request or answer may be lost."""
-    forwarded = state.forwarded.waiting
-    while forwarded:
-        number = next(iter(forwarded))  # oldest first: numbers are inserted in order
-        deadline, tokens = forwarded[number]
-        if state.now_ms < deadline:
-            return
-        del forwarded[number]
-        state.out.barriers_failed.extend(tokens)
+    """Repeat the newest request if it was not answered: request or answer may be lost."""
+    if state.forwarded.waiting and state.now_ms >= state.forwarded.deadline_ms:
+        _ask_leader(state)
+
+
+def _ask_leader(state: RaftState) -> None:
+    state.forwarded.deadline_ms = state.now_ms + state.settings.election_timeout_ms
+    state.send(state.leader, ReadRequest(state.term, state.forwarded.number))

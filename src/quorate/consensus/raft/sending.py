@@ -289,11 +289,8 @@ def next_after_rejection(state: RaftState, message: AppendRejected) -> int:
 def on_heartbeat_reply(state: RaftState, sender: int, message: HeartbeatReply) -> None:
     """A member still follows us, at some time after that round was sent."""
     leading = state.leading
-    peer = mark_active(state, sender)
-    if peer is None or leading is None:
+    if mark_active(state, sender) is None or leading is None:
         return
-    if not message.round:
-        peer.pulse_ms = state.now_ms
     if state.unlinked:  # a driver may report a closed connection late
         state.unlinked.discard(sender)
     if leading.rounds[sender] < message.round <= state.round:

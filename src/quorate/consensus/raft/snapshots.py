@@ -139,7 +139,7 @@ def on_read(state: RaftState, event: SnapshotRead) -> None:
             peer.snapshot_offset = 0
         return
     peer.is_reading = False
-    peer.snapshot_sent_ms = state.now_ms
+    peer.snapshot_sent_ms, peer.chunk_round = state.now_ms, state.round
     chunk = InstallChunk(
         state.term, event.meta, event.offset, event.data, event.last, event.identity
     )
@@ -162,7 +162,7 @@ def stored_up_to(
 
 def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
-    if peer.silence_ms(state.now_ms) < state.settings.election_timeout_ms:
+    if state.now_ms - peer.snapshot_sent_ms < state.settings.election_timeout_ms:
         return
     if peer.node_id in leading.snapshots_waiting:
         return  # held back by our own rate limit
@@ -170,7 +170,7 @@ def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> 
     is_resumable = peer.snapshot_offset > 0 and peer.snapshot_end[0] >= state.compacted_index
     if state.snapshot is not None and state.snapshot != peer.snapshot and not is_resumable:
         begin_sending(state, leading, peer)
-    else:
+    elif catch_up.is_chunk_lost(state, leading, peer):
         read_next(state, leading, peer)
 
 

@@ -369,7 +369,7 @@ class RaftState:
         failed = self.out.barriers_failed
         failed.extend(self.forwarded.unsent)
         self.forwarded.unsent.clear()
-        for _, tokens in self.forwarded.waiting.values():
+        for tokens in self.forwarded.waiting.values():
             failed.extend(tokens)
         self.forwarded.waiting.clear()
 
