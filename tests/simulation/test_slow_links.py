@@ -118,9 +118,24 @@ def test_a_burst_of_writes_at_a_follower_is_forwarded_once(size_bytes):
     story()
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_a_large_batch_is_not_repeated_while_slow_disks_store_it(seed):
+    """Read barriers need no disk, so they can return before the batch is committed."""
+
+    @in_virtual_time(nodes=3, seed=seed)
+    async def story(cluster):
+        leader, follower, other = slow_down(cluster)
+        for node in (leader, follower):
+            cluster.groups[1].slow_disk(node.number, 100)
+        with cluster.stop(other):
+            assert await write(cluster, follower, [VALUE]) < 2.2 * VALUE_SECONDS
+
+    story()
+
+
 @in_virtual_time(nodes=3)
 async def test_a_large_batch_that_is_lost_is_soon_sent_again(cluster):
-    """On a fast link, the barriers cost two round trips."""
+    """On a fast link, the barriers cost two round trips, and the disks get half an interval."""
     leader, network = cluster.leader(), cluster.groups[1].network
     follower = next(node for node in cluster.nodes() if node is not leader)
     async with cluster.connect(cluster.address(follower)) as client:
@@ -129,7 +144,7 @@ async def test_a_large_batch_that_is_lost_is_soon_sent_again(cluster):
         await asyncio.sleep(0.1)
         network.heal()
         await lost
-        assert 0.5 < now() - start < 0.7
+        assert 0.75 < now() - start < 0.95
 
 
 @catches(forgets_reads_that_are_overdue)
@@ -169,6 +184,28 @@ def test_a_follower_catches_up_and_gets_each_chunk_once(snapshot_bytes_min):
         assert now() - start < 2.5 * VALUE_SECONDS
 
     story()
+
+
+@catches(repeats_chunks_that_are_arriving)
+@in_virtual_time(nodes=3, replica={"snapshot_bytes_min": 1})
+async def test_newer_snapshots_do_not_restart_a_transfer_whose_first_chunk_is_arriving(cluster):
+    """The leader takes several while one chunk crosses the link."""
+    leader, late, _ = slow_down(cluster)
+    state = leader.replica.engine.state
+    state.settings = replace(state.settings, log_keep_entries=0)
+    for link in cluster.groups[1].network._links.values():
+        link.bytes_per_ms = 1_000 * BYTES_PER_MS
+    async with cluster.connect(cluster.address(leader), session_timeout_ms=40_000) as client:
+        with cluster.stop(late):
+            await client.create("/large", VALUE[:400_000])
+            await client.set("/large", VALUE[:400_000])
+            await asyncio.sleep(1)
+        index, end = leader.replica.applied_index, now() + 3 * VALUE_SECONDS
+        while not late.alive or late.replica.applied_index < index:
+            assert now() < end
+            cluster.groups[1].network.link(leader.number, late.number).bytes_per_ms = BYTES_PER_MS
+            await client.set("/large", VALUE[:400_000])
+            await asyncio.sleep(0.1)
 
 
 @in_virtual_time(nodes=3)

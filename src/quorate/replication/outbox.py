@@ -67,7 +67,7 @@ class Outbox:
         self._limit = _NO_LIMIT  # window: maximum number of batches in flight
         self._number_sent = 0  # newest batch sent before the window was limited
         self._fruitless = 0  # resends since a batch was last applied
-        self._now_ms = self._progress_ms = 0
+        self._now_ms = self._progress_ms = self._barrier_ms = 0
         self._barriers_since_ms = -1  # the ``_progress_ms`` to which the next field applies
         self._barriers_due = 0
         self.awaits_barrier = False
@@ -99,16 +99,20 @@ class Outbox:
         if self._barriers_since_ms != self._progress_ms:  # a new wait: earlier ones prove nothing
             self._barriers_since_ms = self._progress_ms
             self._barriers_due = BARRIERS + self.awaits_barrier
-        if self.bytes_pending <= FEW_BYTES_MAX or not self._barriers_due:
+        if self.bytes_pending <= FEW_BYTES_MAX:
             self._probe()
-            return False
-        is_asked, self.awaits_barrier = self.awaits_barrier, True
-        return not is_asked
+        elif self._barriers_due:
+            is_asked, self.awaits_barrier = self.awaits_barrier, True
+            return not is_asked
+        elif now_ms - self._barrier_ms >= self._resend_ms // 2:  # barriers wait for no disk
+            self._probe()
+        return False
 
     def on_barrier(self) -> None:
         """The read barrier that ``tick`` asked for is released."""
         self.awaits_barrier = False
         self._barriers_due -= 1
+        self._barrier_ms = self._now_ms
 
     def submit(self, payload: bytes) -> int:
         """Queue a batch; return its number."""

@@ -168,9 +168,12 @@ def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> 
         return  # held back by our own rate limit
     # A pause of the member does not cost what it has, as long as the log can follow that.
     is_resumable = peer.snapshot_offset > 0 and peer.snapshot_end[0] >= state.compacted_index
-    if state.snapshot is not None and state.snapshot != peer.snapshot and not is_resumable:
+    is_lost = catch_up.is_chunk_lost(state, leading, peer)
+    is_gone = state.now_ms - leading.actives[peer.node_id] >= state.settings.election_timeout_ms
+    is_replaced = state.snapshot is not None and state.snapshot != peer.snapshot
+    if is_replaced and not is_resumable and (is_lost or is_gone):
         begin_sending(state, leading, peer)
-    elif catch_up.is_chunk_lost(state, leading, peer):
+    elif is_lost:
         read_next(state, leading, peer)
 
 
