@@ -29,7 +29,7 @@ def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatc
         return entries
 
     monkeypatch.setattr(Store, "read_log", note)
-    for seed in sweep(pytestconfig, range(8), lambda: len(read) > 200):
+    for seed in sweep(pytestconfig, range(16), lambda: len(read) > 200):
         options = ScenarioOptions(duration_us=12 * SECOND, faults=FAULTS, workload=workload)
         run = Run(draw_scenario(seed, options, workload_named))
         made = run.workload

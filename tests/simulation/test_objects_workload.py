@@ -82,10 +82,12 @@ def passed(given):
 def test_random_runs_pass():
     """OR-2, OR-10: under all faults calls are linearizable and happen once; no run is idle."""
     totals = Counter()
-    for seed in range(8):
-        totals.update(passed(draw_scenario(seed, OPTIONS, workload_named)).figures)
     names = ("acknowledged", "refused", "woken", "withdrawn", "queries", "restored", "upgraded")
     names += ("differed", "runners_ended")
+    for seed in range(24):
+        totals.update(passed(draw_scenario(seed, OPTIONS, workload_named)).figures)
+        if seed >= 7 and all(totals[name] >= 2 for name in names):
+            break
     assert all(totals[name] >= 2 for name in names), totals
 
 

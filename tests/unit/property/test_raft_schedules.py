@@ -64,6 +64,6 @@ def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(
 )
 def test_random_schedules_notice_a_missing_rule(mutant: str) -> None:
     """The schedules reach the situations in which these rules matter."""
-    rare = 299  # an entry that was acknowledged and lost is usually resent before it is missed
+    rare = 221  # an entry that was acknowledged and lost is usually resent before it is missed
     hint = 26 if mutant == "truncates-without-a-conflict" else rare
     must_fail(mutant, lambda: [Schedule(seed).run() for seed in (hint, *range(SEEDS))])
