@@ -84,7 +84,7 @@ if __name__ == "__main__":
         browser.emulate(1400, 720, scale=1.25)
         browser.open(path)
         step = browser.evaluate(
-            "page.run.steps.findIndex(s => /3 commits entry 5/.test(s.headline))"
+            "page.run.steps.findIndex(s => /3 commits entry 6/.test(s.headline))"
         )
         browser.open(path, f"step={step + 1}&zoom=3.9")
         browser.screenshot(DOCS / "images" / "run-page.png")
