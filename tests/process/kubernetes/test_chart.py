@@ -131,6 +131,8 @@ def test_machines_of_the_released_chart_are_upgraded(tmp_path: Path) -> None:
         site.kubelet.images["quorate:released"] = release_environ("d4f4c14a")
         site.helm(MACHINES, "replicas=4,image.tag=released", chart=released)
         site.wait(lambda: site.has_current(4), "the released machines")
+        # A released machine that a failure meets during a move may keep its removed replica.
+        site.wait(lambda: replicas_by_volume(site) == [1, 1, 2, 2], "the end of their moves")
         with connect(2181, client_context(site)) as client:
             client.place("/orders", group=2)
             client.create("/orders/alive", ephemeral=True)
@@ -143,6 +145,11 @@ def test_machines_of_the_released_chart_are_upgraded(tmp_path: Path) -> None:
             site.wait_in_step(4)
             assert client.exists("/orders/alive")
         assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in (1, 2, 3)]
+
+
+def replicas_by_volume(site: Site) -> list[int]:
+    volumes = [site.kubelet.claim_directory(f"data-{name}") for name in site.uids()]
+    return sorted(len(list(volume.glob("node/group-*"))) for volume in volumes)
 
 
 def connect(
