@@ -1,12 +1,14 @@
 """A message may take many election timeouts to cross a link between nodes."""
 
 import asyncio
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from random import Random
 
 import pytest
 
 import quorate
+from quorate.cluster import backlog
 from quorate.consensus.engine import Arriving
 from quorate.consensus.raft import catch_up, engine, reads
 from quorate.replication import outbox
@@ -36,6 +38,14 @@ def forgets_reads_that_are_overdue(patches):
 
 def repeats_chunks_that_are_arriving(patches):
     patches.put(catch_up, "is_chunk_lost", lambda *_: True)
+
+
+def keeps_its_backlog(patches):
+    patches.put(backlog, "BACKLOG_BYTES_MAX", 1 << 30)
+
+
+def discards_every_backlog(patches):
+    patches.put(backlog, "RESET_EVERY_MS", 0)
 
 
 def slow_down(cluster):
@@ -220,3 +230,68 @@ async def test_a_leader_that_is_cut_off_in_a_large_message_is_replaced(cluster):
         assert leader.replica.leadership.leader == 0
         assert follower.replica.leadership.leader not in (0, leader.node_id)
         lost.cancel()
+
+
+async def queue_writes(cluster, node, stack, size_bytes):
+    """Start 2 MB of writes at this node, which are cancelled when the stack ends."""
+    client = cluster.connect(cluster.address(node), session_timeout_ms=40_000)
+    await stack.enter_async_context(client)
+    paths = [f"/{number}" for number in range(2 * len(VALUE) // size_bytes)]
+    writes = asyncio.gather(*(client.create(path, VALUE[:size_bytes]) for path in paths))
+    stack.push_async_callback(asyncio.wait, [writes])
+    stack.callback(writes.cancel)
+    await asyncio.sleep(0.2)
+
+
+@catches(keeps_its_backlog)
+@pytest.mark.parametrize("size_bytes", [2_000, len(VALUE)])
+def test_the_backlog_of_a_deaf_leader_does_not_delay_the_election(size_bytes):
+    """It has stepped down, but its entries would go on arriving."""
+
+    @in_virtual_time(nodes=3)
+    async def story(cluster):
+        leader, *_ = slow_down(cluster)
+        async with AsyncExitStack() as stack:
+            await queue_writes(cluster, leader, stack, size_bytes)
+            cluster.groups[1].network.isolate_inbound(leader.number)
+            await asyncio.sleep(2)
+            successor = cluster.leader()
+            cluster.groups[1].network.heal()
+        assert successor not in (None, leader)
+
+    story()
+
+
+@catches(keeps_its_backlog)
+@in_virtual_time(nodes=3)
+async def test_the_backlog_of_a_follower_does_not_keep_a_replaced_leader(cluster):
+    """Only that follower's batches still reach the leader, which nobody hears."""
+    leader, follower, other = slow_down(cluster)
+    network = cluster.groups[1].network
+    async with AsyncExitStack() as stack:
+        await queue_writes(cluster, follower, stack, len(VALUE))
+        network.isolate_outbound(leader.number)
+        network.cut(other.number, leader.number)
+        await asyncio.sleep(2)
+        leads = leader.replica.leadership.leader
+        network.heal()
+    assert leads != leader.node_id
+
+
+@catches(discards_every_backlog)
+@in_virtual_time(nodes=3)
+async def test_a_write_that_silences_the_leader_gets_through(cluster):
+    """As when TCP's acknowledgements wait behind it in a router."""
+    leader, follower, _ = slow_down(cluster)
+    network = cluster.groups[1].network
+    async with cluster.connect(cluster.address(follower), session_timeout_ms=40_000) as client:
+        end = now() + 6 * VALUE_SECONDS
+        written = asyncio.ensure_future(client.create("/large", VALUE))
+        while now() < end and not leader.replica.statistics().bytes_applied > len(VALUE):
+            is_full = network.link(follower.number, leader.number).free_us / 1e6 > now() + 0.1
+            (network.cut if is_full else network.uncut)(leader.number, follower.number)
+            await asyncio.sleep(0.05)
+        written.cancel()
+        network.heal()
+        await asyncio.gather(written, return_exceptions=True)
+        assert now() < end

@@ -36,13 +36,14 @@ read_log                    any time; answered by ``LogRead``
 install                     after the persist that completed the snapshot is durable (the engine
                             emits it then) and before any ``committed`` of the same turn
 leadership                  after ``committed`` of the same turn
+silent_peers                any time: what is still queued for them should be discarded
 role_changes                any time; nothing depends on them
 denial                      of this node: first; it must stop, and carry out nothing else
 membership                  after ``committed`` of the same turn: a change that is done is applied
 ==========================  ====================================================================
 
 Everything not forbidden here may be reordered; the simulator does. If you add an effect: update
-this table, ``replication/replica.py``, and ARCHITECTURE.md.
+this table and ``replication/replica.py``.
 """
 
 from __future__ import annotations
@@ -399,6 +400,7 @@ class Effects:
     barriers_failed: list[Hashable]
     read_snapshot: list[ReadSnapshot]
     read_log: tuple[ReadLog, ...] = ()  # rare, so not allocated per turn
+    silent_peers: tuple[int, ...] = ()  # given up as leader, or as followers
     role_changes: list[RoleChange]
     denial: Denial | None = None
 
@@ -427,6 +429,7 @@ class Effects:
             or self.barriers_failed
             or self.read_snapshot
             or self.read_log
+            or self.silent_peers
             or self.role_changes
             or self.denial
         )

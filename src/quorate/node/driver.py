@@ -63,6 +63,9 @@ class Peers(Protocol):
     def send(self, sends: list[tuple[int, int, bytes]]) -> None:
         """Ship a turn's messages; those to nodes without a link are dropped."""
 
+    def discard_backlog(self, peer: int) -> None:
+        """Reset the link to a peer if much is queued on it."""
+
 
 class Runners(Protocol):
     """Where the calls of users' classes go."""
@@ -362,6 +365,8 @@ class Driver:
             self._snapshots.read(request)
         for wanted in turn.read_log:
             self._snapshots.read_log(wanted)
+        for peer in turn.silent_peers:
+            self._peers.discard_backlog(peer)
         if turn.save_snapshot is not None:
             self._snapshots.save(turn.save_snapshot)
         if (

@@ -607,8 +607,9 @@ class Replica(Replicated):
             self._barriers.unanswered += effects.barriers_failed
         if effects.denial is not None:
             self._on_denial(effects.denial, turn)
-        if effects.read_log:
+        if effects.read_log or effects.silent_peers:
             turn.read_log += effects.read_log
+            turn.silent_peers += effects.silent_peers
         for token, index in effects.barriers:
             self._barriers.add(token, index)
         if effects.configuration is not None:

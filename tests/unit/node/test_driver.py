@@ -49,7 +49,7 @@ def build(
     clients.pinged = []
     driver.connect(
         clients=clients,
-        peers=recorder.part("peers", "send"),
+        peers=recorder.part("peers", "send", "discard_backlog"),
         disk=disk,
         snapshots=snapshots,
         membership=recorder.part("membership", "configured", "answered"),
@@ -114,6 +114,7 @@ def test_peers_then_disk_then_clients() -> None:
             closings=[6],
             pauses=[7],
             resumes=[8],
+            silent_peers=(2,),
             abandon_snapshot=True,
             install=META,
             save_snapshot=job,
@@ -122,7 +123,7 @@ def test_peers_then_disk_then_clients() -> None:
         driver, recorder = build(server, [])
         driver.wake()
         await eventually(lambda: server.takes)
-        assert recorder.done[:11] == [
+        assert recorder.done[:12] == [
             ("membership", "configured", "now"),  # says where to send
             ("peers", "send", [(2, 1, b"m")]),
             ("disk", "submit", step),
@@ -132,6 +133,7 @@ def test_peers_then_disk_then_clients() -> None:
             ("clients", "pause", 7),
             ("clients", "resume", 8),
             ("snapshots", "cancel"),
+            ("peers", "discard_backlog", 2),
             ("snapshots", "save", job),
             ("clients", "end_turn"),
         ]

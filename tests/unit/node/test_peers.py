@@ -3,7 +3,9 @@
 import asyncio
 import contextlib
 import gc
+import os
 import socket
+import sys
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any
@@ -427,6 +429,36 @@ def test_a_peer_that_does_not_read_loses_its_link() -> None:
                 if one.server.named("LinkClosed"):
                     break
             assert one.server.named("LinkClosed") == [("LinkClosed", 2)]
+
+    run(story)
+
+
+async def discards_a_backlog(one: Host, two: Host) -> None:
+    """The receiver reads nothing, so the sender's kernel keeps most of a megabyte."""
+    await eventually(lambda: one.network.linked() and two.network.linked())
+    one.network.send([(2, 1, b"small")])
+    one.network.discard_backlog(2)
+    await eventually(lambda: two.server.named("peer_received"))
+    assert not one.server.named("LinkClosed")
+    stalled = two.network._incoming[1].transport
+    stalled.pause_reading()
+    with socket.socket(fileno=os.dup(stalled.get_extra_info("socket").fileno())) as far:
+        one.network.send([(2, 1, bytes(1 << 20))])
+        one.network.discard_backlog(2)
+        await eventually(lambda: far.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+    await eventually(lambda: len(one.server.named("LinkOpened")) == 2)
+    one.network.send([(2, 1, b"later")])
+    await eventually(lambda: len(two.server.named("peer_received")) == 2)
+    assert [each[3] for each in two.server.named("peer_received")] == [b"small", b"later"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells what its kernel holds")
+def test_a_backlog_is_discarded_with_what_the_kernel_holds() -> None:
+    """The peer gets a reset, and the link is dialled again."""
+
+    async def story() -> None:
+        async with pair(buffer_bytes_max=8 << 20) as (one, two):
+            await discards_a_backlog(one, two)
 
     run(story)
 

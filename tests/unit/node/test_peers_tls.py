@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import sys
 from pathlib import Path
 
 import pytest
@@ -57,6 +58,18 @@ def test_links_stand_and_carry_messages_over_mutual_tls(authority: DevAuthority)
                 ("peer_received", 1, 2, big),
                 ("peer_received", 1, 1, b""),
             ]
+
+    run(story)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells what its kernel holds")
+def test_a_backlog_is_discarded_over_tls(authority: DevAuthority) -> None:
+    """As on a plain link."""
+    both = secured(node_files(authority, 1)), secured(node_files(authority, 2))
+
+    async def story() -> None:
+        async with test_peers.pair(buffer_bytes_max=8 << 20, security=both) as (one, two):
+            await test_peers.discards_a_backlog(one, two)
 
     run(story)
 

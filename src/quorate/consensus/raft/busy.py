@@ -9,7 +9,8 @@ Between long turns the node does read. So a silence is no longer excused once it
 ``state.excuses`` has the timer as it was left, the end of that first turn, and the number of turns.
 
 On a slow link, heartbeats wait behind the leader's entries, and answers behind a follower's
-batches. So the data that arrives counts as a pulse.
+batches. So the data that arrives counts as a pulse. Its sender may have given up its role since;
+then it names the receiver in ``Effects.silent_peers``, and its driver discards the rest.
 """
 
 from __future__ import annotations

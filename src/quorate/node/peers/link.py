@@ -12,17 +12,21 @@ The peer's addresses (``cluster/addresses.py``) are tried in turn, followed by a
 grows from 20 ms to a second. An incoming connection from the peer cuts the back-off short.
 
 ``network.py`` opens and closes links; closing flushes the buffer. If the peer leaves too much
-unread, the link and its buffer are dropped; the engine tolerates lost messages.
+unread, or the engine gives it up as silent, the link and its buffer are dropped; the engine
+tolerates lost messages.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
+import struct
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple, cast
 
 from quorate.cluster.addresses import Address, AddressBook
+from quorate.cluster.backlog import Backlog
 from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX
 from quorate.cluster.peer_checks import (
     CONTROL_CHANNEL,
@@ -39,12 +43,13 @@ from quorate.cluster.steps import CONNECT_SECONDS
 from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.security.security import PeerSecurity
+from quorate.platforms import unsent_bytes
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, common_version, encode_frame
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
 from quorate.service.server import CoordinationServer
 from quorate.transports.failures import is_about_certificate, with_names
 from quorate.transports.tls import abandon
-from quorate.transports.write_now import descriptor_of, write_now
+from quorate.transports.write_now import descriptor_of, socket_of, write_now
 
 HANDSHAKE_SECONDS = 2.0
 _LOGGED_MAX = 32
@@ -88,6 +93,7 @@ class PeerLink:
         self._retry: asyncio.Handle | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._dialled_seconds = 0.0
+        self._backlog = Backlog()
         self._logged: dict[Address, str] = {}  # last message per address since the link was up
 
     def start(self) -> None:
@@ -118,8 +124,25 @@ class PeerLink:
         write_now(transport, connection.descriptor, frames)
         unread = transport.get_write_buffer_size()
         if unread > self.context.buffer_bytes_max:
-            self.log(f"leaves {unread} bytes unread; link dropped")
-            transport.abort()
+            self._reset(transport, f"leaves {unread} bytes unread; link dropped")
+
+    def discard_backlog(self) -> None:
+        """Reset the link if much is queued on it, here or in the kernel."""
+        connection = self._connection
+        if not self.is_established or connection is None or connection.transport.is_closing():
+            return
+        transport = connection.transport
+        queued = transport.get_write_buffer_size() + unsent_bytes(socket_of(transport))
+        if self._backlog.discard(queued, int(1000 * asyncio.get_running_loop().time())):
+            self._reset(transport, f"is silent, and {queued} bytes wait for it; link dropped")
+
+    def _reset(self, transport: asyncio.Transport, reason: str) -> None:
+        self.log(reason)
+        # After a plain close, the kernel would go on sending its megabytes.
+        if (sock := transport.get_extra_info("socket")) is not None:
+            with suppress(OSError):
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        transport.abort()
 
     # ---- called by the connection --------------------------------------------------------------
 

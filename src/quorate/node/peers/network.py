@@ -138,6 +138,11 @@ class PeerNetwork:
             if link is not None:
                 link.send(parts)
 
+    def discard_backlog(self, peer: int) -> None:
+        """Reset the link to a peer if much is queued on it."""
+        if (link := self._links.get(peer)) is not None:
+            link.discard_backlog()
+
     def linked(self) -> list[int]:
         """Ids of the nodes with an established link."""
         return [node for node, link in self._links.items() if link.is_established]

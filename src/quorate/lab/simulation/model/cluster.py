@@ -139,6 +139,7 @@ class VirtualCluster:
             self._traffic = TrafficChecker(self._reasons_to_repeat, costs.patience_us)
         for host in self.hosts.values():
             host.send = self.links.send if self._traffic is None else self._send_checked
+            host.discard_backlog = self.links.discard_backlog
             host.on_read = None if self._traffic is None else self._traffic.on_read
             host.on_down = self._host_down
             host.on_up = self._host_up

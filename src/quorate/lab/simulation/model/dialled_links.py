@@ -105,6 +105,13 @@ class DialledLinks:
         if link is not None and link.far is not None:
             self._network.send(sender, link.far.host.number, channel, payload)
 
+    def discard_backlog(self, sender: int, receiver: int) -> None:
+        """Reset the link to a node if much is queued on it."""
+        process = self._processes.get(sender)
+        link = process.links.get(receiver) if process is not None else None
+        if link is not None and link.far is not None:
+            self._network.discard_backlog(sender, link.far.host.number)
+
     def deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         """A message arrives at a machine."""
         process = self._processes.get(receiver)
@@ -148,7 +155,7 @@ class DialledLinks:
                 self.world.after(probe_us, probe)
 
     def broken(self, sender: int, receiver: int) -> None:
-        """A receiver closed a link for damage: the sender notices, and dials again."""
+        """A link was closed for damage or for its backlog: the sender notices, and dials again."""
         one, other = self._processes.get(sender), self._processes.get(receiver)
         if one is not None and other is not None:
             other.forget(one)

@@ -47,6 +47,7 @@ class DirectLinks:
         self._hosts = hosts
         self._hints = hints
         self.send: Callable[[int, int, int, bytes], None] = network.send
+        self.discard_backlog: Callable[[int, int], None] = network.discard_backlog
 
     def deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         """A message arrives."""
@@ -78,7 +79,7 @@ class DirectLinks:
                 self._world.after(delay, partial(other.control, LinkClosed(host.node_id)))
 
     def broken(self, sender: int, receiver: int) -> None:
-        """A receiver closed a link for damage: the sender notices, and dials again."""
+        """A link was closed for damage or for its backlog: the sender notices, and dials again."""
         self._hosts[sender].control(LinkClosed(receiver))
         self._world.after(REDIAL_US, partial(self._redial, sender, receiver))
 

@@ -14,10 +14,12 @@ Invariants:
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from quorate.cluster.backlog import Backlog
 from quorate.lab.simulation.model.links import FATE_BITS, FATES, Link, LinkQuality, receive_damaged
 from quorate.lab.simulation.world import World
 
@@ -61,8 +63,8 @@ class VirtualNetwork:
         bytes_per_ms: bandwidth of each one-way link; 0: no limit.
 
     Attributes:
-        on_broken: called as ``on_broken(sender, receiver)`` when damage on the wire broke this
-            one-way link: both ends see their connection closed, and open another.
+        on_broken: called as ``on_broken(sender, receiver)`` when damage on the wire or its sender
+            broke this one-way link: both ends see their connection closed, and open another.
     """
 
     def __init__(
@@ -88,6 +90,7 @@ class VirtualNetwork:
         self._outbound_cut: set[int] = set()
         self._flaps: dict[tuple[int, int], object] = {}
         self._dropped: set[int] = set()
+        self._backlogs: dict[tuple[int, int], Backlog] = defaultdict(Backlog)
 
     # ---- messages ------------------------------------------------------------------------------
 
@@ -211,6 +214,14 @@ class VirtualNetwork:
             link.block(broken=True)
             fresh = self._make_link(sender, receiver)
             fresh.block(clogged=link.is_clogged and not link.is_opening)
+
+    def discard_backlog(self, sender: int, receiver: int) -> None:
+        """Break a one-way link if much is queued on it."""
+        link, now_us = self._links.get((sender, receiver)), self._world.now_us
+        queued_bytes = (link.free_us - now_us) * link.bytes_per_ms // 1_000 if link else 0
+        if self._backlogs[sender, receiver].discard(queued_bytes, now_us // 1_000):
+            self.break_link(sender, receiver)
+            self._world.after(0, partial(self.on_broken, sender, receiver))
 
     @property
     def undelivered(self) -> int:
