@@ -31,7 +31,7 @@ from quorate.client.values import AclEntry, State
 from quorate.errors import InvalidClass, QuorateError, UsageError
 from quorate.prometheus import render
 from quorate.protocol.actor_layout import ROOT, TLS
-from quorate.transports.reading import limit_reads
+from quorate.transports.reading import limit_reads, untie
 from quorate.transports.tls import ProgramTls
 
 if TYPE_CHECKING:
@@ -360,6 +360,7 @@ class _Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_lost = True
+        untie(self._transport)
         self._peer.close(str(exc))
 
     def pause_writing(self) -> None:

@@ -619,12 +619,7 @@ class Driver(Environment, ABC):
 
     def on_lost(self, contender: ContenderCore, call: Callable[[], object]) -> None:
         """Schedule ``call`` once when the contender loses its lock, or now if it has lost it."""
-
-        def observe() -> None:
-            if contender.lost:
-                contender.observers.remove(observe)
-                self.loop.call_soon(call)
-
+        observe = _LossObserver(contender, partial(self.loop.call_soon, call))
         contender.observers.append(observe)
         observe()
 
@@ -931,6 +926,20 @@ def _is_out(participant: Participant) -> bool:
 
 def _is_decided(participant: Participant) -> bool:
     return participant.was_granted or _is_out(participant)
+
+
+class _LossObserver:
+    """Calls ``on_lost`` if a hold is lost. It goes with the hold, or they would form a cycle."""
+
+    def __init__(self, contender: ContenderCore, on_lost: Callable[[], object]) -> None:
+        self._contender, self._on_lost = contender, on_lost
+
+    def __call__(self) -> None:
+        contender = self._contender
+        if contender.lost or contender.stage is Stage.OUT:
+            contender.observers.remove(self)
+            if contender.lost:
+                self._on_lost()
 
 
 def wake_reader(inbox: Inbox[Any]) -> None:

@@ -42,7 +42,7 @@ from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.extensions import SocketAddress
 from quorate.transports.dialling import dial
-from quorate.transports.reading import limit_reads
+from quorate.transports.reading import limit_reads, untie
 
 T = TypeVar("T")
 
@@ -299,6 +299,7 @@ class _Link(asyncio.Protocol):
         self._engine.on_data(self, data)
 
     def connection_lost(self, exc: Exception | None) -> None:
+        untie(self._transport)
         self._transport = None
         if exc is None and self._was_reset():
             exc = ConnectionResetError("the connection was reset")

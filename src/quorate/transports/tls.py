@@ -33,7 +33,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from quorate.protocol.extensions import OWN_CLIENT, OWN_SUPERVISOR, TLS_ONLY
 from quorate.transports.failures import CLOSED_IN_HANDSHAKE, PLAINTEXT, TLS_RECORD, why
-from quorate.transports.reading import limit_reads
+from quorate.transports.reading import limit_reads, untie
 from quorate.transports.write_now import socket_of, write_one
 
 _HANDSHAKE_BYTES_MAX: Final = 128 << 10
@@ -190,6 +190,7 @@ class TlsProtocol(asyncio.Protocol):
         self._is_closing = True
         self._early.clear()
         self._stop_clock()
+        untie(getattr(self, "_raw", None))  # uvloop may lose a connection that it never made
         inner, self._inner = self._inner, _NOBODY
         inner.connection_lost(exc)
 

@@ -12,6 +12,7 @@ import quorate
 from process.actors.stage import stage, until
 from quorate.actors.core.activation import Activation
 from quorate.actors.core.executor import Executor
+from quorate.actors.core.hold import Hold
 from quorate.actors.core.record import ANSWER_KEEP_MS
 from quorate.actors.core.wakeups import WAKING_MAX, WakeupSchedule
 from quorate.client.core.actors.link import Link
@@ -95,6 +96,32 @@ async def test_an_activation_is_freed_without_the_collector(on):
     try:
         await until(lambda: not worker.core.active)
         assert [each() for each in references] == [None, None]
+    finally:
+        gc.enable()
+
+
+def keeps_partitions(patches):
+    patches.put(Hold, "close", lambda _: None)
+
+
+@catches(keeps_cycles, keeps_partitions)
+@staged
+async def test_a_lost_partition_is_freed_without_the_collector(on):
+    """With its actors. Each expired session would add to the worker's memory."""
+    worker = await on.worker(Wallet)
+    await on.client.actor("a", Wallet).give("b", 1)
+    await asyncio.sleep(1)
+    references = [
+        weakref.ref(each)
+        for it in worker.core.partitions.values()
+        for each in (it, it.lock, it.wakeups, it.wakeups._watch, *it.active.values())
+    ]
+    gc.disable()
+    try:
+        await on.server.expire(worker._client)
+        await asyncio.sleep(30)
+        assert worker.core.counts["holds_lost"]
+        assert not [each() for each in references if each()]
     finally:
         gc.enable()
 

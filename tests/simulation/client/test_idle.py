@@ -191,3 +191,24 @@ async def test_the_client_keeps_nothing_of_closed_recipes(client, count):
     gc.collect()
     assert not [each() for each in started if each()]
     assert not any(core.one_shots for core in client._engine.cores)
+
+
+@pytest.mark.parametrize("groups", [1, 2])
+def test_a_released_hold_is_freed_without_the_collector(groups):
+    """A long one would wait for a full collection, which a steady program hardly ever has."""
+
+    @in_virtual_time(groups=groups)
+    async def story(client):
+        gc.disable()
+        try:
+            async with client.lock("/l") as hold:
+                hold.on_lost(print)
+                await asyncio.sleep(20)
+            references = weakref.ref(hold), weakref.ref(hold.contender)
+            del hold
+            await asyncio.sleep(30)
+            assert [each() for each in references] == [None, None]
+        finally:
+            gc.enable()
+
+    story()

@@ -211,9 +211,7 @@ class Activation:
             assert self._executor.instance is None, "__aexit__ runs before an activation ends"
             self._has_ended = True
             self._on_ended(self.actor)
-            # Without these cycles it is freed at once; an idle worker's collector never runs.
-            self._executor.close()
-            self._queries.close()
+            self.close()
         elif resume_ms and not self._executor.left_by:
             self._host.later(max(resume_ms - self._host.now_ms(), 1), self._start_fiber)
         elif self._record.state is None:  # an operator may repair the znode before the next job
@@ -308,6 +306,11 @@ class Activation:
         """Start the actor's ``__aexit__``, without waiting for it. Call ``abandon`` first."""
         self._has_ended = True
         self._executor.exit(lambda _: None)
+
+    def close(self) -> None:
+        """Break its cycles, so that it is freed at once; an idle worker's collector never runs."""
+        self._executor.close()
+        self._queries.close()
 
     # ---- queries -------------------------------------------------------------------------------
 

@@ -17,6 +17,7 @@ from typing import Any, Final
 from quorate.actors.core.settings import WorkerSettings
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
+from quorate.client.core.actors.host import do_nothing
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.requests import Multi, Request
 from quorate.client.errors import ClientClosed, SessionExpired
@@ -82,6 +83,12 @@ class Hold:
         self.phase = phase
         self.is_serving, self.is_closing = phase <= Phase.CLOSING, phase >= Phase.CLOSING
         self.fibers.is_stopped = phase is Phase.RELEASING
+
+    def close(self) -> None:
+        """Drop the callbacks into a partition that is released, where they have no effect."""
+        self.fibers.close()
+        self.on_error = self.renew = do_nothing
+        self.lock.observers.clear()
 
     def note_join(self) -> None:
         """Note that an actor has joined a transaction."""

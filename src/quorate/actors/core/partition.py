@@ -239,11 +239,16 @@ class Partition:
         yield from self._wait_for_methods()
         for run in list(self._suspended):
             run.cancel()
+        for activation in self.active.values():
+            activation.close()
         self.active.clear()
         self.host.leave(self.lock)
         due_ms = self.host.now_ms() + GRACE_MS
         while self.lock.stage is not Stage.OUT and self.host.now_ms() < due_ms:
             yield self._store.sleep(_POLL_MS)
+        # In a cycle, it would wait for a full collection, which may be days away.
+        self._hold.close()
+        del self._callbacks
         self._on_released(pause_ms)
 
     def _wait_for_methods(self) -> Steps[None]:

@@ -19,7 +19,7 @@ from typing import Final
 from quorate.actors.core.hold import Hold
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
-from quorate.client.core.actors.host import Stop
+from quorate.client.core.actors.host import Stop, do_nothing
 from quorate.client.core.actors.store import Watch
 from quorate.client.errors import NoNode
 from quorate.client.values import Event, EventKind
@@ -116,8 +116,9 @@ class WakeupSchedule:
                 yield from self._merge_listing(names)
 
     def close(self) -> None:
-        """Remove the watch on the partition's inbox."""
+        """Remove the watch on the partition's inbox, and wake no more actors."""
         self._watch.close()
+        self._wake_actor = self._on_message_deleted = do_nothing
 
     def forget_mark(self, key: str) -> None:
         """Note that the crash mark which an earlier hold left for ``key`` has been dealt with."""

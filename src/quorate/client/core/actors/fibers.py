@@ -23,6 +23,10 @@ class Fibers:
         self.is_stopped = False
         self._on_error = on_error
 
+    def close(self) -> None:
+        """Stop, and drop ``on_error``, which forms a cycle with an owner whose method it is."""
+        self.is_stopped, self._on_error = True, lambda _: None
+
     def advance(self, steps: Steps[object], value: object = None) -> None:
         """Start or resume a generator, and run it until it waits."""
         while not self.is_stopped:

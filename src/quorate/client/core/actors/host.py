@@ -97,5 +97,5 @@ class Host(Protocol):
         """Log a warning; with an error, its traceback too."""
 
 
-def do_nothing() -> None:
+def do_nothing(*_: object) -> None:
     """The callback for when there is nothing to stop or to resume."""

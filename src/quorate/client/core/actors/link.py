@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.fibers import Fibers, Steps
-from quorate.client.core.actors.host import Pipe, Stop
+from quorate.client.core.actors.host import Pipe, Stop, do_nothing
 from quorate.client.core.actors.store import Store
 from quorate.protocol.actor_layout import SECRET
 
@@ -58,7 +58,7 @@ class Link(wire.Channel, Generic[C]):
         self.id = int.from_bytes(self._nonce[:7])
         self._heard = self._acknowledged = self._silences = self._level = 0
         self._is_confirming = self._is_check_due = False
-        self._stop_dialling: Stop | None = None
+        self._stop_dialling: Stop = do_nothing
         Fibers(self.refuse).advance(self._dial(store))
 
     def _dial(self, store: Store) -> Steps[None]:
@@ -150,6 +150,6 @@ class Link(wire.Channel, Generic[C]):
             self._host.later(SILENCE_MS, self._check_silence)
 
     def _on_closed(self, reason: str) -> None:
-        if self._stop_dialling is not None:
-            self._stop_dialling()
+        self._stop_dialling()
+        self._stop_dialling = do_nothing
         self._caller.on_closed(self, reason)

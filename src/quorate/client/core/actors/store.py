@@ -317,8 +317,9 @@ class Watch:
         return events
 
     def close(self) -> None:
-        """Remove the watch."""
-        self._resume = None
+        """Remove the watch, once its fiber is stopped, and let go of that fiber."""
+        self._inbox.waiter = None
+        self._wake()
         self._store.host.unwatch(self._inbox)
 
     def _wake(self) -> None:

@@ -316,8 +316,9 @@ class Channel(ABC):
         if not self.is_closed:
             self.is_closed = True
             self._stop_waiting()
-            if self._pipe is not None:
-                self._pipe.abort()
+            pipe, self._pipe = self._pipe, None  # they would form a cycle
+            if pipe is not None:
+                pipe.abort()
             self._on_closed(reason)
 
 
