@@ -49,8 +49,14 @@ def on_progress(state: RaftState, leading: LeaderState, peer: Progress, chunk_by
     straggler.answered_bytes = end_bytes
 
 
+def is_chunk_overdue(state: RaftState, leading: LeaderState, peer: Progress) -> bool:
+    """Whether a chunk is unanswered for an election timeout, and not held by the rate limit."""
+    is_silent = state.now_ms - peer.snapshot_sent_ms >= state.settings.election_timeout_ms
+    return is_silent and peer.node_id not in leading.snapshots_waiting
+
+
 def is_chunk_lost(state: RaftState, leading: LeaderState, peer: Progress) -> bool:
-    """Whether to repeat a chunk that has not been answered for an election timeout.
+    """Whether to repeat a chunk that is overdue.
 
     Until the member echoes a later heartbeat, the chunk may still be on its way over a slow link.
     After that, the member needs time to store it.

@@ -141,7 +141,6 @@ def on_acknowledged(state: RaftState, leading: LeaderState, peer: Progress) -> N
 
 def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
-    is_silent = state.now_ms - peer.snapshot_sent_ms >= state.settings.election_timeout_ms
-    is_waiting = peer.node_id in leading.snapshots_waiting
-    if is_silent and not is_waiting and catch_up.is_chunk_lost(state, leading, peer):
+    is_overdue = catch_up.is_chunk_overdue(state, leading, peer)
+    if is_overdue and catch_up.is_chunk_lost(state, leading, peer):
         read_next(state, leading, peer)

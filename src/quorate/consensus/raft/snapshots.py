@@ -162,10 +162,8 @@ def stored_up_to(
 
 def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
-    if state.now_ms - peer.snapshot_sent_ms < state.settings.election_timeout_ms:
+    if not catch_up.is_chunk_overdue(state, leading, peer):
         return
-    if peer.node_id in leading.snapshots_waiting:
-        return  # held back by our own rate limit
     # A pause of the member does not cost what it has, as long as the log can follow that.
     is_resumable = peer.snapshot_offset > 0 and peer.snapshot_end[0] >= state.compacted_index
     is_lost = catch_up.is_chunk_lost(state, leading, peer)
