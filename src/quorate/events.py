@@ -733,9 +733,9 @@ DISK_RECOVERED = Event("disk_recovered", INFO, "the disk is responding again", "
 DISK_FULL = Event(
     "disk_full",
     ERROR,
-    "the disk is full: {free_bytes} bytes are free, {reserve_bytes} are reserved for votes. This "
-    "node refuses client writes and yields leadership to a node with space; free some space and "
-    "it resumes automatically",
+    "the disk is full: {free_bytes} bytes are free, {reserve_bytes} are reserved for votes "
+    "(disk_reserve). This node refuses client writes and yields leadership to a node with space; "
+    "free some space and it resumes automatically",
     "less space is left than disk_reserve",
 )
 DISK_HAS_SPACE = Event(

@@ -51,8 +51,9 @@ LISTEN_SECONDS = 1.1
 _PEER_CHECK_SECONDS = 10.0
 _LISTENS, _DIALLED = "listens", "dialled"
 _REPLACE = (
-    "remove the member there (`quorate cluster remove`) and let a new node join; if that cluster "
-    "has no majority left, run `quorate cluster recover` on its newest directory"
+    "let a node with a new id join, and remove the old member if that remains (`quorate cluster "
+    "remove`); if that cluster has no majority left, run `quorate cluster recover` on its newest "
+    "directory"
 )
 _DISCARD = "Only to discard that cluster and its writes, stop all its nodes and restart this one"
 EMPTY_DIRECTORY = "starts with an empty data directory"

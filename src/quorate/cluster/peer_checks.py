@@ -168,8 +168,8 @@ class PeerChecks:
             return Refusal(
                 f"node {own.node_id} belongs to cluster {own.cluster_id[:8]}, node "
                 f"{hello.node_id} to {hello.cluster_id[:8]}: correct the addresses in their "
-                "settings, or, if one cluster was recovered or restored from the other, stop all "
-                "nodes of the old one",
+                "settings, and check that each has its own data directory; or, if one cluster was "
+                "recovered or restored from the other, stop all nodes of the old one",
                 is_final=False,
             )
         if hello.engine != own.engine:

@@ -161,8 +161,9 @@ class Identity:
             raise WrongDirectory(
                 f"node {node_id} comes with data directory {directory_id.hex()}, but it was "
                 f"{known.hex()} before: it lost its disk and with it what it promised to the "
-                "others. It must not return under its old id: remove it from the cluster and "
-                "let it join as a new member with a new id, or give it its old directory back"
+                "others. It must not return under its old id: let it join as a new member with a "
+                "new id, and remove the old member if that remains; or give it its old directory "
+                "back"
             )
         if len(self.peers) >= PEERS_MAX:
             return self

@@ -65,6 +65,23 @@ def test_a_good_directory_is_good_and_left_alone(directory: Path) -> None:
     assert state_of(directory) == before
 
 
+def test_a_directory_without_data_is_pointed_out(directory: Path, tmp_path: Path) -> None:
+    """It is good, but an operator who looks for a node's data must see that there is none."""
+    disk = RealDisk(tmp_path / "new")
+    store, _ = Store.open(
+        disk,
+        node_id=3,
+        cluster_id=b"c" * 16,
+        new_directory_id=b"e" * 16,
+        settings=StorageSettings(),
+    )
+    store.close()
+    disk.close()
+    result = run("inspect", tmp_path / "new")
+    assert result.exit_code == 0 and "holds no data" in result.output
+    assert "holds no data" not in run("inspect", directory).output
+
+
 def test_inspect_says_whose_it_is_and_what_is_in_it(directory: Path) -> None:
     """The numbers that a person asks for."""
     page = json.loads(run("inspect", "--json", "--records", directory).output)

@@ -175,6 +175,8 @@ def show_problems(found: Inspection) -> None:
     """One paragraph per problem, then the verdict."""
     for problem in found.problems:
         click.echo(printable_lines(_format_problem(problem)))
+    if not (found.problems or found.last_index or found.snapshots):
+        click.echo("this directory holds no data; if the node had some, its volume was replaced")
     click.secho(_VERDICTS[found.verdict], fg="red" if found.verdict.value else "green")
 
 
