@@ -53,7 +53,7 @@ class Cancellable:
             return function()
         finally:
             with self._mutex:
-                self._is_over = True
+                self._is_over, self._try_raise = True, bool  # its own method would form a cycle
             for _ in range(2):  # Python raises a pending exception at a loop's jump at the latest
                 pass
 

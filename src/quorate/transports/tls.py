@@ -190,7 +190,7 @@ class TlsProtocol(asyncio.Protocol):
         self._is_closing = True
         self._early.clear()
         self._stop_clock()
-        untie(getattr(self, "_raw", None))  # uvloop may lose a connection that it never made
+        untie(getattr(self, "_raw", None))  # unset before ``connection_made``
         inner, self._inner = self._inner, _NOBODY
         inner.connection_lost(exc)
 

@@ -16,6 +16,7 @@ from quorate.client import job_threads
 from quorate.client.core.agenda import Agenda
 from quorate.client.schedule import Every, schedule_of
 from quorate.protocol.job_record import JobRecord, Occurrence
+from support.no_cycles import leaving_no_cycles
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 
@@ -157,3 +158,9 @@ def test_a_time_limit_does_not_end_the_wait_for_a_living_thread(monkeypatch):
     is_alive = helper.is_alive()
     may_end.set()
     assert is_alive
+
+
+def test_a_call_that_has_ended_is_freed_without_the_collector():
+    """A job with a time limit makes one for each run."""
+    with leaving_no_cycles():
+        assert job_threads.Cancellable().call(lambda: 7) == 7
