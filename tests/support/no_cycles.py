@@ -12,6 +12,16 @@ from contextlib import contextmanager
 
 
 @contextmanager
+def without_the_collector() -> Iterator[None]:
+    """Only reference counts free objects in the block."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
+
+
+@contextmanager
 def leaving_no_cycles() -> Iterator[None]:
     """Fail if something of quorate that died in the block is part of a cycle."""
     while gc.collect():  # a finalizer may release more garbage of earlier tests

@@ -34,6 +34,8 @@ from contextlib import contextmanager, suppress
 from functools import cache
 from typing import Any, Final
 
+from quorate.transports.reading import untie
+
 LOT: Final = 5_000
 """Net allocations between collections of the youngest generation, which take about 0.5 ms."""
 
@@ -189,6 +191,6 @@ def _untie_transports() -> None:
 
     def call_connection_lost(transport: object, *given: object) -> None:
         original(transport, *given)
-        vars(transport).update(_read_ready_cb=None, _write_ready=None)
+        untie(transport)
 
     kind._call_connection_lost = call_connection_lost  # noqa: SLF001 - there is no public hook

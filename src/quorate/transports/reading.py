@@ -17,5 +17,6 @@ def limit_reads(transport: asyncio.BaseTransport) -> None:
 
 def untie(transport: object) -> None:
     """Break the cycle in which one of asyncio's own transports stays once it is lost."""
-    if hasattr(transport, "_read_ready_cb"):
-        cast("Any", transport)._read_ready_cb = None  # noqa: SLF001 - there is no public way
+    for bound_method in ("_read_ready_cb", "_write_ready"):  # there is no public way
+        if bound_method in getattr(transport, "__dict__", ()):
+            setattr(transport, bound_method, None)

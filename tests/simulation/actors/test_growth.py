@@ -1,7 +1,6 @@
 """Actors, callers and workers that have gone leave nothing behind. In virtual time."""
 
 import asyncio
-import gc
 import weakref
 from dataclasses import dataclass
 from datetime import timedelta
@@ -19,6 +18,7 @@ from quorate.client.core.actors.link import Link
 from simulation.actors.stage import staged
 from simulation.actors.test_records import Courier, Wallet, is_gone
 from support.mutants import catches
+from support.no_cycles import without_the_collector
 
 
 @staged
@@ -92,12 +92,9 @@ async def test_an_activation_is_freed_without_the_collector(on):
     await on.client.actor("a", Wallet).give("b", 1)
     held = worker.core.partitions.values()
     references = [weakref.ref(each) for it in held for each in it.active.values()]
-    gc.disable()
-    try:
+    with without_the_collector():
         await until(lambda: not worker.core.active)
         assert [each() for each in references] == [None, None]
-    finally:
-        gc.enable()
 
 
 def keeps_partitions(patches):
@@ -116,14 +113,11 @@ async def test_a_lost_partition_is_freed_without_the_collector(on):
         for it in worker.core.partitions.values()
         for each in (it, it.lock, it.wakeups, it.wakeups._watch, *it.active.values())
     ]
-    gc.disable()
-    try:
+    with without_the_collector():
         await on.server.expire(worker._client)
         await asyncio.sleep(30)
         assert worker.core.counts["holds_lost"]
         assert not [each() for each in references if each()]
-    finally:
-        gc.enable()
 
 
 @dataclass

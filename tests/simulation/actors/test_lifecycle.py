@@ -12,6 +12,7 @@ from process.actors.stage import stage, until
 from quorate.actors.core.method_run import MethodRun
 from quorate.protocol.actor_layout import partition_of
 from simulation.actors.stage import staged
+from support.no_cycles import without_the_collector
 
 
 @dataclass
@@ -110,13 +111,10 @@ async def test_idle_activations_keep_no_run_and_no_read(on):
     await call_all()
     await worker.close()
     worker = await on.worker(Plain)
-    gc.disable()
-    try:
+    with without_the_collector():
         before = count()
         await call_all()
         assert len(worker.core.active) == 101 and count() - before < 20
-    finally:
-        gc.enable()
 
 
 @staged

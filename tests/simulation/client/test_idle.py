@@ -13,6 +13,7 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.participants import Participants
 from quorate.client.core.traffic import Traffic
+from support.no_cycles import without_the_collector
 from support.virtual_time import in_virtual_time
 
 MANY = 12
@@ -199,8 +200,7 @@ def test_a_released_hold_is_freed_without_the_collector(groups):
 
     @in_virtual_time(groups=groups)
     async def story(client):
-        gc.disable()
-        try:
+        with without_the_collector():
             async with client.lock("/l") as hold:
                 hold.on_lost(print)
                 await asyncio.sleep(20)
@@ -208,7 +208,5 @@ def test_a_released_hold_is_freed_without_the_collector(groups):
             del hold
             await asyncio.sleep(30)
             assert [each() for each in references] == [None, None]
-        finally:
-            gc.enable()
 
     story()

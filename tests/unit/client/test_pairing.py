@@ -1,7 +1,6 @@
 """An ``__exit__`` finds its own ``__enter__``, however a program or a framework calls the two."""
 
 import contextvars
-import gc
 import threading
 import weakref
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +10,7 @@ from itertools import count
 import pytest
 
 from quorate.client.pairing import Pairing
+from support.no_cycles import without_the_collector
 
 
 class Numbered:
@@ -147,11 +147,8 @@ def test_an_ended_block_keeps_no_variable_alive():
             return weakref.ref(big)
 
     guard = Numbered()
-    gc.disable()
-    try:
+    with without_the_collector():
         assert work()() is None
-    finally:
-        gc.enable()
 
 
 def test_an_exit_that_is_repeated_counts_once():

@@ -7,6 +7,7 @@ import gc
 import json
 import math
 import platform
+import socket
 import subprocess
 import sys
 import weakref
@@ -19,7 +20,8 @@ from quorate.node.admin.process_usage import resident_bytes
 from quorate.node.admin.request import indented_json
 from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.node.memory import LOT, LOTS, begin_loading, begin_serving, loading
-from support.no_cycles import leaving_no_cycles
+from quorate.transports.reading import untie
+from support.no_cycles import leaving_no_cycles, without_the_collector
 
 from .fakes import FakeServer, dialled, eventually, listening, settle
 
@@ -272,3 +274,21 @@ print(resident_bytes() - before)
 def test_a_trim_returns_what_another_thread_has_freed() -> None:
     """It has used 20 MB. A new process, since this one's threads may have their heaps already."""
     assert int(subprocess.check_output([sys.executable, "-c", THREAD_THAT_FREES])) < 2_000_000
+
+
+def test_an_untied_transport_is_freed_without_the_collector() -> None:
+    """Otherwise each lost connection of a client or a worker would wait for a full collection."""
+
+    async def story() -> None:
+        near, far = socket.socketpair()
+        with far, without_the_collector():
+            loop = asyncio.get_running_loop()
+            transport, _ = await loop.create_connection(asyncio.Protocol, sock=near)
+            transport.abort()
+            await settle()
+            untie(transport)
+            reference = weakref.ref(transport)
+            del transport
+            assert reference() is None
+
+    asyncio.run(story())
