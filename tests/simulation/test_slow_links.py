@@ -3,13 +3,14 @@
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from itertools import permutations
 from random import Random
 
 import pytest
 
 import quorate
 from quorate.cluster import backlog
-from quorate.consensus.engine import Arriving
+from quorate.consensus.engine import Arriving, TransferLeadership
 from quorate.consensus.raft import catch_up, engine, reads
 from quorate.replication import outbox
 from support.mutants import catches
@@ -45,7 +46,13 @@ def keeps_its_backlog(patches):
 
 
 def discards_every_backlog(patches):
-    patches.put(backlog, "RESET_EVERY_MS", 0)
+    patches.put(backlog, "REPEATED_MS_MAX", 0)
+
+
+def ignores_progress(patches):
+    patches.put(
+        backlog.Backlog, "_may_be_repeated", lambda self, now_ms, _: now_ms < self._until_ms
+    )
 
 
 def slow_down(cluster):
@@ -236,11 +243,22 @@ async def queue_writes(cluster, node, stack, size_bytes):
     """Start 2 MB of writes at this node, which are cancelled when the stack ends."""
     client = cluster.connect(cluster.address(node), session_timeout_ms=40_000)
     await stack.enter_async_context(client)
-    paths = [f"/{number}" for number in range(2 * len(VALUE) // size_bytes)]
+    paths = [f"/{now()}-{number}" for number in range(2 * len(VALUE) // size_bytes)]
     writes = asyncio.gather(*(client.create(path, VALUE[:size_bytes]) for path in paths))
     stack.push_async_callback(asyncio.wait, [writes])
     stack.callback(writes.cancel)
     await asyncio.sleep(0.2)
+
+
+async def is_replaced_when_deaf(cluster, leader, size_bytes):
+    """Whether another node leads within 2 s, although much is queued on this leader's links."""
+    async with AsyncExitStack() as stack:
+        await queue_writes(cluster, leader, stack, size_bytes)
+        cluster.groups[1].network.isolate_inbound(leader.number)
+        await asyncio.sleep(2)
+        successor = cluster.leader()
+        cluster.groups[1].network.heal()
+    return successor not in (None, leader)
 
 
 @catches(keeps_its_backlog)
@@ -251,15 +269,23 @@ def test_the_backlog_of_a_deaf_leader_does_not_delay_the_election(size_bytes):
     @in_virtual_time(nodes=3)
     async def story(cluster):
         leader, *_ = slow_down(cluster)
-        async with AsyncExitStack() as stack:
-            await queue_writes(cluster, leader, stack, size_bytes)
-            cluster.groups[1].network.isolate_inbound(leader.number)
-            await asyncio.sleep(2)
-            successor = cluster.leader()
-            cluster.groups[1].network.heal()
-        assert successor not in (None, leader)
+        assert await is_replaced_when_deaf(cluster, leader, size_bytes)
 
     story()
+
+
+@catches(ignores_progress)
+@in_virtual_time(nodes=3)
+async def test_a_leader_that_goes_deaf_again_is_replaced_as_soon(cluster):
+    """Its first backlog has been committed meanwhile, so the second is no repetition of it."""
+    (leader, *_), end = slow_down(cluster), now() + backlog.REPEATED_MS_MAX / 1_000
+    assert await is_replaced_when_deaf(cluster, leader, 100_000)
+    await until(lambda: not leader.replica.statistics().batches_pending)
+    await asyncio.sleep(1)
+    cluster.leader().control(TransferLeadership(leader.node_id))
+    await until(lambda: cluster.leader() is leader)
+    assert await is_replaced_when_deaf(cluster, leader, 100_000)
+    assert now() < end
 
 
 @catches(keeps_its_backlog)
@@ -279,19 +305,25 @@ async def test_the_backlog_of_a_follower_does_not_keep_a_replaced_leader(cluster
 
 
 @catches(discards_every_backlog)
-@in_virtual_time(nodes=3)
-async def test_a_write_that_silences_the_leader_gets_through(cluster):
-    """As when TCP's acknowledgements wait behind it in a router."""
-    leader, follower, _ = slow_down(cluster)
-    network = cluster.groups[1].network
-    async with cluster.connect(cluster.address(follower), session_timeout_ms=40_000) as client:
-        end = now() + 6 * VALUE_SECONDS
-        written = asyncio.ensure_future(client.create("/large", VALUE))
-        while now() < end and not leader.replica.statistics().bytes_applied > len(VALUE):
-            is_full = network.link(follower.number, leader.number).free_us / 1e6 > now() + 0.1
-            (network.cut if is_full else network.uncut)(leader.number, follower.number)
-            await asyncio.sleep(0.05)
-        written.cancel()
-        network.heal()
-        await asyncio.gather(written, return_exceptions=True)
-        assert now() < end
+@pytest.mark.parametrize("is_at_leader", [False, True])
+def test_a_write_that_silences_the_leader_gets_through(is_at_leader):
+    """As when TCP's acknowledgements wait behind it in a router: a full link stops its reverse."""
+
+    @in_virtual_time(nodes=3)
+    async def story(cluster):
+        leader, follower, _ = nodes = slow_down(cluster)
+        network, writer = cluster.groups[1].network, leader if is_at_leader else follower
+        async with cluster.connect(cluster.address(writer), session_timeout_ms=40_000) as client:
+            end = now() + 6 * VALUE_SECONDS
+            written = asyncio.ensure_future(client.create("/large", VALUE))
+            while now() < end and not leader.replica.statistics().bytes_applied > len(VALUE):
+                for one, other in permutations((node.number for node in nodes), 2):
+                    is_full = network.link(one, other).free_us / 1e6 > now() + 0.1
+                    (network.cut if is_full else network.uncut)(other, one)
+                await asyncio.sleep(0.05)
+            written.cancel()
+            network.heal()
+            await asyncio.gather(written, return_exceptions=True)
+            assert now() < end
+
+    story()

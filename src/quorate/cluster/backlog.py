@@ -5,29 +5,43 @@ a leader that has stepped down would delay the next election, and that of a foll
 replaced leader in office.
 
 But the backlog itself can cause the silence, if TCP's acknowledgements wait behind it in a router.
-Each attempt would then be cut short. So a link is reset at most once per ``RESET_EVERY_MS``.
+The discarded writes are sent again (``replication/outbox.py``), and each attempt would be cut
+short. So a link is reset again only once those writes seem to have got through: this node has
+since applied half as many bytes as it discarded, or installed a snapshot. Half, because a backlog
+also holds framing and copies. In case nobody sends them again, they count for ``REPEATED_MS_MAX``.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from quorate.replication.counters import ReplicaStatistics
+
 BACKLOG_BYTES_MAX: Final = 16 << 10
 """So much crosses even a slow link within a heartbeat or two."""
 
-RESET_EVERY_MS: Final = 60_000
+REPEATED_MS_MAX: Final = 60_000
 
 
 class Backlog:
     """The rule for one link, across its connections."""
 
     def __init__(self) -> None:
-        self._reset_ms: int | None = None
+        self._until_ms = self._until_bytes = self._snapshots = 0
 
-    def discard(self, queued_bytes: int, now_ms: int) -> bool:
+    def discard(self, queued_bytes: int, now_ms: int, progress: ReplicaStatistics) -> bool:
         """Whether to reset the link now; if so, the caller must."""
-        is_recent = self._reset_ms is not None and now_ms - self._reset_ms < RESET_EVERY_MS
-        if is_recent or queued_bytes <= BACKLOG_BYTES_MAX:
+        if queued_bytes <= BACKLOG_BYTES_MAX or self._may_be_repeated(now_ms, progress):
             return False
-        self._reset_ms = now_ms
+        self._until_ms = now_ms + REPEATED_MS_MAX
+        self._until_bytes = progress.bytes_applied + queued_bytes // 2
+        self._snapshots = progress.snapshots_installed
         return True
+
+    def _may_be_repeated(self, now_ms: int, progress: ReplicaStatistics) -> bool:
+        """Whether the backlog may be another attempt to send what was discarded last."""
+        return (
+            now_ms < self._until_ms
+            and progress.bytes_applied < self._until_bytes
+            and progress.snapshots_installed == self._snapshots
+        )

@@ -16,6 +16,8 @@ import asyncio
 import os
 from typing import Final
 
+from quorate.platforms import unsent_bytes
+
 _PARTS_MAX: Final = 256  # well below IOV_MAX
 _SECURED: Final = -2  # -1 is that of a closed socket
 _JOIN_BYTES_MAX: Final = 16 << 10
@@ -73,3 +75,8 @@ def socket_of(transport: asyncio.Transport) -> int:
     """The file descriptor of a transport's socket."""
     descriptor: int = transport.get_extra_info("socket").fileno()
     return descriptor
+
+
+def queued_bytes(transport: asyncio.Transport) -> int:
+    """How much was written and has not left yet, in the transport and in the kernel."""
+    return transport.get_write_buffer_size() + unsent_bytes(socket_of(transport))

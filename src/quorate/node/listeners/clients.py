@@ -23,12 +23,11 @@ from typing import Final, cast
 from quorate.events import CLIENT_REFUSED, CLIENT_UNREAD
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security.identity import certified_subject
-from quorate.platforms import unsent_bytes
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.service.controls import ClientCertified, ClientCongested, ClientRefused
 from quorate.service.server import CoordinationServer
 from quorate.transports.failures import NO_TLS_HERE, TLS_RECORD
-from quorate.transports.write_now import descriptor_of, socket_of, write_one
+from quorate.transports.write_now import descriptor_of, queued_bytes, write_one
 
 _HIGH_WATER_BYTES: Final = 256 << 10
 _LINGER_SECONDS: Final = 5.0
@@ -322,7 +321,7 @@ class ClientConnection(asyncio.Protocol):
         transport.resume_reading()
         try:
             # The EOF waits behind this output, until the client reads.
-            has_output = transport.get_write_buffer_size() or unsent_bytes(socket_of(transport))
+            has_output = queued_bytes(transport) > 0
             transport.write_eof()
         except OSError:  # the client has reset it
             transport.abort()

@@ -43,13 +43,13 @@ from quorate.cluster.steps import CONNECT_SECONDS
 from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.security.security import PeerSecurity
-from quorate.platforms import unsent_bytes
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, common_version, encode_frame
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
+from quorate.replication.counters import ReplicaStatistics
 from quorate.service.server import CoordinationServer
 from quorate.transports.failures import is_about_certificate, with_names
 from quorate.transports.tls import abandon
-from quorate.transports.write_now import descriptor_of, socket_of, write_now
+from quorate.transports.write_now import descriptor_of, queued_bytes, write_now
 
 HANDSHAKE_SECONDS = 2.0
 _LOGGED_MAX = 32
@@ -126,14 +126,14 @@ class PeerLink:
         if unread > self.context.buffer_bytes_max:
             self._reset(transport, f"leaves {unread} bytes unread; link dropped")
 
-    def discard_backlog(self) -> None:
+    def discard_backlog(self, progress: ReplicaStatistics) -> None:
         """Reset the link if much is queued on it, here or in the kernel."""
         connection = self._connection
         if not self.is_established or connection is None or connection.transport.is_closing():
             return
         transport = connection.transport
-        queued = transport.get_write_buffer_size() + unsent_bytes(socket_of(transport))
-        if self._backlog.discard(queued, int(1000 * asyncio.get_running_loop().time())):
+        queued = queued_bytes(transport)
+        if self._backlog.discard(queued, int(1000 * asyncio.get_running_loop().time()), progress):
             self._reset(transport, f"is silent, and {queued} bytes wait for it; link dropped")
 
     def _reset(self, transport: asyncio.Transport, reason: str) -> None:
