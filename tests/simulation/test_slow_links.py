@@ -3,16 +3,16 @@
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from itertools import permutations
 from random import Random
 
 import pytest
 
 import quorate
-from quorate.cluster import backlog
 from quorate.consensus.engine import Arriving, TransferLeadership
 from quorate.consensus.raft import catch_up, engine, reads
-from quorate.replication import outbox
+from quorate.replication import backlog, outbox
+from quorate.replication.origins import AppliedBatches
+from quorate.replication.proposer import Proposer
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
 
@@ -42,7 +42,7 @@ def repeats_chunks_that_are_arriving(patches):
 
 
 def keeps_its_backlog(patches):
-    patches.put(backlog, "BACKLOG_BYTES_MAX", 1 << 30)
+    patches.put(backlog.Backlog, "discard", lambda *_: False)
 
 
 def discards_every_backlog(patches):
@@ -50,9 +50,15 @@ def discards_every_backlog(patches):
 
 
 def ignores_progress(patches):
-    patches.put(
-        backlog.Backlog, "_may_be_repeated", lambda self, now_ms, _: now_ms < self._until_ms
-    )
+    patches.put(AppliedBatches, "includes", lambda *_: False)
+
+
+def forgets_its_own_batches(patches):
+    patches.put(AppliedBatches, "advance", lambda *_: None)
+
+
+def forgets_admitted_batches(patches):
+    patches.put(Proposer, "admitted", lambda _, applied: applied.copy())
 
 
 def slow_down(cluster):
@@ -304,26 +310,71 @@ async def test_the_backlog_of_a_follower_does_not_keep_a_replaced_leader(cluster
     assert leads != leader.node_id
 
 
+async def seconds_through_silence(cluster, writer, slow_nodes, other):
+    """How long a large write takes, while another client writes small values.
+
+    A full link stops its reverse, as when TCP's acknowledgements wait behind it in a router.
+    """
+    network, start = cluster.groups[1].network, now()
+    links = [(one.number, peer.number) for one in slow_nodes for peer in cluster.nodes()]
+    async with AsyncExitStack() as stack:
+        large, small = [
+            await stack.enter_async_context(
+                cluster.connect(cluster.address(node), session_timeout_ms=40_000)
+            )
+            for node in (writer, other)
+        ]
+        writes = [asyncio.ensure_future(large.create("/large", VALUE))]
+        while now() < start + 30 and other.replica.statistics().bytes_applied < len(VALUE):
+            for sender, receiver in links:
+                link = network.link(sender, receiver)
+                link.bytes_per_ms = BYTES_PER_MS
+                is_full = link.free_us / 1e6 > now() + 0.1
+                (network.cut if is_full else network.uncut)(receiver, sender)
+            writes.append(asyncio.ensure_future(small.create(f"/{len(writes)}")))
+            await asyncio.sleep(0.05)
+        seconds = now() - start
+        network.heal()
+        await asyncio.gather(*writes, return_exceptions=True)
+    return seconds
+
+
+@catches(discards_every_backlog, forgets_its_own_batches)
+@in_virtual_time(nodes=3)
+async def test_a_write_that_silences_its_follower_gets_through(cluster):
+    """The leader goes on committing the other writes."""
+    leader = cluster.leader()
+    follower = next(node for node in cluster.nodes() if node is not leader)
+    assert await seconds_through_silence(cluster, follower, [follower], leader) < 3 * VALUE_SECONDS
+
+
 @catches(discards_every_backlog)
-@pytest.mark.parametrize("is_at_leader", [False, True])
-def test_a_write_that_silences_the_leader_gets_through(is_at_leader):
-    """As when TCP's acknowledgements wait behind it in a router: a full link stops its reverse."""
+@in_virtual_time(nodes=3)
+async def test_a_write_that_silences_each_leader_gets_through(cluster):
+    """Every node discards it at most once."""
+    leader, follower, _ = nodes = slow_down(cluster)
+    assert await seconds_through_silence(cluster, leader, nodes, follower) < 6 * VALUE_SECONDS
 
-    @in_virtual_time(nodes=3)
-    async def story(cluster):
-        leader, follower, _ = nodes = slow_down(cluster)
-        network, writer = cluster.groups[1].network, leader if is_at_leader else follower
-        async with cluster.connect(cluster.address(writer), session_timeout_ms=40_000) as client:
-            end = now() + 6 * VALUE_SECONDS
-            written = asyncio.ensure_future(client.create("/large", VALUE))
-            while now() < end and not leader.replica.statistics().bytes_applied > len(VALUE):
-                for one, other in permutations((node.number for node in nodes), 2):
-                    is_full = network.link(one, other).free_us / 1e6 > now() + 0.1
-                    (network.cut if is_full else network.uncut)(other, one)
-                await asyncio.sleep(0.05)
-            written.cancel()
+
+@catches(forgets_admitted_batches)
+@in_virtual_time(nodes=5)
+async def test_a_leader_does_not_discard_a_forwarded_write_twice(cluster):
+    """It has committed other entries in between, while the write was forwarded again."""
+    leader, writer, other, *_ = slow_down(cluster)
+    network, discarded, state = cluster.groups[1].network, [], writer.replica.engine.state
+    state.settings = replace(state.settings, election_timeout_ms=60_000)  # it must not lead
+
+    def is_full():
+        return network.link(leader.number, other.number).free_us / 1e6 > now() + 1
+
+    async with cluster.connect(cluster.address(writer), session_timeout_ms=40_000) as client:
+        written = asyncio.ensure_future(client.create("/large", VALUE))
+        while len(discarded) < 2:
+            cluster.leader().control(TransferLeadership(leader.node_id))
+            await until(is_full)
+            network.isolate_inbound(leader.number)
+            await asyncio.sleep(2)
+            discarded.append(not is_full())
             network.heal()
-            await asyncio.gather(written, return_exceptions=True)
-            assert now() < end
-
-    story()
+        await written
+    assert discarded == [True, False]

@@ -39,7 +39,6 @@ from quorate.node.disk.read_ahead import read_ahead
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.listeners.clients import ClientListener
 from quorate.node.memory import loading
-from quorate.replication.counters import ReplicaStatistics
 from quorate.service.controls import CommitWaitOver
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.server import CoordinationServer, ServerTurn
@@ -64,7 +63,7 @@ class Peers(Protocol):
     def send(self, sends: list[tuple[int, int, bytes]]) -> None:
         """Ship a turn's messages; those to nodes without a link are dropped."""
 
-    def discard_backlog(self, peer: int, progress: ReplicaStatistics) -> None:
+    def discard_backlog(self, peer: int) -> None:
         """Reset the link to a peer if much is queued on it."""
 
 
@@ -367,7 +366,7 @@ class Driver:
         for wanted in turn.read_log:
             self._snapshots.read_log(wanted)
         for peer in turn.silent_peers:
-            self._peers.discard_backlog(peer, self._server.replica.statistics())
+            self._peers.discard_backlog(peer)
         if turn.save_snapshot is not None:
             self._snapshots.save(turn.save_snapshot)
         if (

@@ -1,7 +1,7 @@
 """Replica statistics for status pages and metrics.
 
 Counters are updated per batch, entry or snapshot, never per request. They are local to this process
-and only increase. They are not replicated, and no replicated state depends on them.
+and only increase. They are not replicated, and no decision depends on them.
 """
 
 from __future__ import annotations

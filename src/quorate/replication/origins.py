@@ -39,6 +39,14 @@ class AppliedBatches:
         assert self.is_next(node, incarnation, number)
         self._last[node] = (incarnation, number)
 
+    def advance(self, node: int, incarnation: int, number: int) -> None:
+        """In a copy that looks ahead, count this batch and all earlier ones of its node."""
+        self._last[node] = (incarnation, number)
+
+    def includes(self, other: AppliedBatches) -> bool:
+        """Whether no batch of the other table is still to come."""
+        return all(self._last.get(node, (0, 0)) >= last for node, last in other._last.items())
+
     def incarnation(self, node: int) -> int:
         """The newest incarnation of this node of which a batch was applied; 0 when none was."""
         return self._last.get(node, (0, 0))[0]

@@ -75,6 +75,10 @@ class Proposer:
         for data in held:
             self.admit(data)
 
+    def admitted(self, applied: AppliedBatches) -> AppliedBatches:
+        """A copy of this table that also has the batches that were admitted."""
+        return (self._admitted or applied).copy()
+
     def close(self) -> None:
         """Drop all batches when leadership changes; their origins resend them."""
         self._admitted = None

@@ -71,7 +71,7 @@ class Turn:
         save_snapshot: start writing a snapshot.
         read_snapshot: chunks of a snapshot to read for peers; answer with ``SnapshotRead``.
         read_log: entries to read back from the log for peers; answer with ``LogRead``.
-        silent_peers: discard what is queued for these, as ``cluster/backlog.py`` decides.
+        silent_peers: reset the links to these that have more than ``BACKLOG_BYTES_MAX`` queued.
         submitted: number of the newest local batch, when this turn is the first that knows of it;
             0 when there is none. With ``results`` a driver can time batches.
         departed: local batches up to this number are in the leader's log, or on their way to the

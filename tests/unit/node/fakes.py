@@ -7,7 +7,6 @@ import contextlib
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 from typing import Any
 
 from quorate.consensus.engine import ReadSnapshot
@@ -17,8 +16,6 @@ from quorate.service.controls import Control
 
 PATIENCE_SECONDS = 60.0
 """How long to wait for what must happen; only a failing test waits that long."""
-
-PROGRESS = SimpleNamespace(bytes_applied=0, snapshots_installed=0)
 
 
 @dataclass
@@ -61,8 +58,6 @@ class FakeTurn:
 
 class FakeServer:
     """Records every event; ``turns`` are handed out one by one, then empty ones."""
-
-    replica = SimpleNamespace(statistics=lambda: PROGRESS)
 
     def __init__(self) -> None:
         self.events: list[tuple[Any, ...]] = []

@@ -18,7 +18,7 @@ from quorate.node.driver import (
     Driver,
 )
 
-from .fakes import PROGRESS, FakeServer, FakeTurn, eventually, run, settle
+from .fakes import FakeServer, FakeTurn, eventually, run, settle
 
 META = SnapshotMeta(9, 2, b"")
 
@@ -133,7 +133,7 @@ def test_peers_then_disk_then_clients() -> None:
             ("clients", "pause", 7),
             ("clients", "resume", 8),
             ("snapshots", "cancel"),
-            ("peers", "discard_backlog", 2, PROGRESS),
+            ("peers", "discard_backlog", 2),
             ("snapshots", "save", job),
             ("clients", "end_turn"),
         ]

@@ -26,7 +26,7 @@ from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, PEER_PROTOCOL_VERSION, Hello, encode_frame
 from support.ports import free_ports
 
-from .fakes import PATIENCE_SECONDS, PROGRESS, FakeServer, dialled, eventually, run, settle
+from .fakes import PATIENCE_SECONDS, FakeServer, dialled, eventually, run, settle
 
 
 def hello(node_id: int, **changes: object) -> Hello:
@@ -437,14 +437,14 @@ async def discards_a_backlog(one: Host, two: Host) -> None:
     """The receiver reads nothing, so the sender's kernel keeps most of a megabyte."""
     await eventually(lambda: one.network.linked() and two.network.linked())
     one.network.send([(2, 1, b"small")])
-    one.network.discard_backlog(2, PROGRESS)
+    one.network.discard_backlog(2)
     await eventually(lambda: two.server.named("peer_received"))
     assert not one.server.named("LinkClosed")
     stalled = two.network._incoming[1].transport
     stalled.pause_reading()
     with socket.socket(fileno=os.dup(stalled.get_extra_info("socket").fileno())) as far:
         one.network.send([(2, 1, bytes(1 << 20))])
-        one.network.discard_backlog(2, PROGRESS)
+        one.network.discard_backlog(2)
         await eventually(lambda: far.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
     await eventually(lambda: len(one.server.named("LinkOpened")) == 2)
     one.network.send([(2, 1, b"later")])

@@ -45,7 +45,6 @@ from quorate.node.security.identity import names_nodes
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_frame
 from quorate.replication.controls import LinkBusy
-from quorate.replication.counters import ReplicaStatistics
 from quorate.service.controls import NodeAddresses
 from quorate.service.server import CoordinationServer
 
@@ -139,10 +138,10 @@ class PeerNetwork:
             if link is not None:
                 link.send(parts)
 
-    def discard_backlog(self, peer: int, progress: ReplicaStatistics) -> None:
+    def discard_backlog(self, peer: int) -> None:
         """Reset the link to a peer if much is queued on it."""
         if (link := self._links.get(peer)) is not None:
-            link.discard_backlog(progress)
+            link.discard_backlog()
 
     def linked(self) -> list[int]:
         """Ids of the nodes with an established link."""

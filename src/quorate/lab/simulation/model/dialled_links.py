@@ -40,7 +40,6 @@ from quorate.lab.simulation.model.peer_ports import CONNECT_US, Machine, PeerPor
 from quorate.lab.simulation.world import World
 from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkClosed, LinkOpened
-from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.incarnations import era_of
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.stored_incarnations import known_incarnations
@@ -106,12 +105,12 @@ class DialledLinks:
         if link is not None and link.far is not None:
             self._network.send(sender, link.far.host.number, channel, payload)
 
-    def discard_backlog(self, sender: int, receiver: int, progress: ReplicaStatistics) -> None:
+    def discard_backlog(self, sender: int, receiver: int) -> None:
         """Reset the link to a node if much is queued on it."""
         process = self._processes.get(sender)
         link = process.links.get(receiver) if process is not None else None
         if link is not None and link.far is not None:
-            self._network.discard_backlog(sender, link.far.host.number, progress)
+            self._network.discard_backlog(sender, link.far.host.number)
 
     def deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         """A message arrives at a machine."""

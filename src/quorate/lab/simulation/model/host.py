@@ -69,7 +69,6 @@ from quorate.lab.simulation.model.start_up import (
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.world import World
 from quorate.replication.controls import LinkBusy, ReplicaControl, SnapshotFailed
-from quorate.replication.counters import ReplicaStatistics
 from quorate.replication.marks import last_marks_note
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, SnapshotJob, Turn
@@ -209,7 +208,7 @@ class Host:
         self.life = 0
         self.core: Any = None
         self.send: Callable[[int, int, int, bytes], None] = lambda *_: None
-        self.discard_backlog: Callable[[int, int, ReplicaStatistics], None] = lambda *_: None
+        self.discard_backlog: Callable[[int, int], None] = lambda *_: None
         self.on_turn: Callable[[Host, Any], None] = lambda *_: None
         self.on_moment: Callable[[str, int], None] = lambda _moment, _node: None
         self.members: Members | None = None
@@ -771,7 +770,7 @@ class Host:
             if channel == Channel.FORWARD:
                 self.on_moment(FORWARDS, self.node_id)
         for peer in turn.silent_peers:
-            self.discard_backlog(self.number, peer, self.replica.statistics())
+            self.discard_backlog(self.number, peer)
         if turn.persists:
             self.checkers.durability.on_asked(self.node_id, turn.persists)
             self._queue += turn.persists
