@@ -46,11 +46,11 @@ def keeps_its_backlog(patches):
 
 
 def discards_every_backlog(patches):
-    patches.put(backlog, "REPEATED_MS_MAX", 0)
+    patches.put(backlog, "WINDOW_MS", 0)
 
 
 def ignores_progress(patches):
-    patches.put(AppliedBatches, "includes", lambda *_: False)
+    patches.put(backlog.Silence, "is_past", lambda *_: False)
 
 
 def forgets_its_own_batches(patches):
@@ -59,6 +59,11 @@ def forgets_its_own_batches(patches):
 
 def forgets_admitted_batches(patches):
     patches.put(Proposer, "admitted", lambda _, applied: applied.copy())
+
+
+def ignores_what_the_peer_holds(patches):
+    is_past = backlog.Silence.is_past
+    patches.put(backlog.Silence, "is_past", lambda a, b: is_past(a._replace(held_index=1 << 60), b))
 
 
 def slow_down(cluster):
@@ -284,7 +289,7 @@ def test_the_backlog_of_a_deaf_leader_does_not_delay_the_election(size_bytes):
 @in_virtual_time(nodes=3)
 async def test_a_leader_that_goes_deaf_again_is_replaced_as_soon(cluster):
     """Its first backlog has been committed meanwhile, so the second is no repetition of it."""
-    (leader, *_), end = slow_down(cluster), now() + backlog.REPEATED_MS_MAX / 1_000
+    (leader, *_), end = slow_down(cluster), now() + backlog.WINDOW_MS / 1_000
     assert await is_replaced_when_deaf(cluster, leader, 100_000)
     await until(lambda: not leader.replica.statistics().batches_pending)
     await asyncio.sleep(1)
@@ -345,7 +350,7 @@ async def test_a_write_that_silences_its_follower_gets_through(cluster):
     """The leader goes on committing the other writes."""
     leader = cluster.leader()
     follower = next(node for node in cluster.nodes() if node is not leader)
-    assert await seconds_through_silence(cluster, follower, [follower], leader) < 3 * VALUE_SECONDS
+    assert await seconds_through_silence(cluster, follower, [follower], leader) < 2 * VALUE_SECONDS
 
 
 @catches(discards_every_backlog)
@@ -378,3 +383,25 @@ async def test_a_leader_does_not_discard_a_forwarded_write_twice(cluster):
             network.heal()
         await written
     assert discarded == [True, False]
+
+
+@catches(ignores_what_the_peer_holds)
+@in_virtual_time(nodes=3)
+async def test_a_catch_up_that_silences_each_leader_is_not_cut_short_again(cluster):
+    """A node with one full link hears nobody. Each new leader commits with the third node."""
+    leader, late, _ = nodes = slow_down(cluster)
+    network = cluster.groups[1].network
+    with cluster.stop(late):
+        await write(cluster, leader, [VALUE])
+    index, epoch = leader.replica.applied_index, leader.replica.leadership.epoch
+    while not late.alive or late.replica.applied_index < index:
+        assert leader.replica.leadership.epoch <= epoch + 4
+        for node in nodes:
+            others = [other.number for other in nodes if other is not node]
+            free_us = max(network.link(node.number, other).free_us for other in others)
+            for other in others:
+                (network.clog if free_us / 1e6 > now() + 0.1 else network.unclog)(
+                    other, node.number
+                )
+        await asyncio.sleep(0.05)
+    network.heal()

@@ -400,7 +400,7 @@ class Effects:
     barriers_failed: list[Hashable]
     read_snapshot: list[ReadSnapshot]
     read_log: tuple[ReadLog, ...] = ()  # rare, so not allocated per turn
-    silent_peers: tuple[int, ...] = ()  # given up as leader, or as followers
+    silent_peers: tuple[tuple[int, int], ...] = ()  # each with the last index it is known to hold
     role_changes: list[RoleChange]
     denial: Denial | None = None
 

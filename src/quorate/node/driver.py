@@ -39,6 +39,7 @@ from quorate.node.disk.read_ahead import read_ahead
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.listeners.clients import ClientListener
 from quorate.node.memory import loading
+from quorate.replication.backlog import Silence
 from quorate.service.controls import CommitWaitOver
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.server import CoordinationServer, ServerTurn
@@ -63,7 +64,7 @@ class Peers(Protocol):
     def send(self, sends: list[tuple[int, int, bytes]]) -> None:
         """Ship a turn's messages; those to nodes without a link are dropped."""
 
-    def discard_backlog(self, peer: int) -> None:
+    def discard_backlog(self, silence: Silence) -> None:
         """Reset the link to a peer if much is queued on it."""
 
 
@@ -365,8 +366,8 @@ class Driver:
             self._snapshots.read(request)
         for wanted in turn.read_log:
             self._snapshots.read_log(wanted)
-        for peer in turn.silent_peers:
-            self._peers.discard_backlog(peer)
+        for silence in turn.silences:
+            self._peers.discard_backlog(silence)
         if turn.save_snapshot is not None:
             self._snapshots.save(turn.save_snapshot)
         if (

@@ -1,43 +1,68 @@
-"""Decides whether a node discards what it has queued for peers that it has given up as silent.
+"""Decides whether a link is reset because the engine has given up its peer as silent.
 
-A peer takes data that arrives for a sign of life (``consensus/raft/busy.py``). So the backlog of
+The peer takes data that arrives for a sign of life (``consensus/raft/busy.py``). So the backlog of
 a leader that has stepped down would delay the next election, and that of a follower would keep a
 replaced leader in office.
 
 But the backlog itself can cause the silence, if TCP's acknowledgements wait behind it in a router.
-What was discarded is sent again, and each attempt would be cut short. So a node discards again only
-once it has applied all batches that were under way the last time: its own, and those that it had
-admitted as leader. It must also have applied some entry, since a backlog may consist of older
-entries for a member that the majority needs.
+What was discarded is sent again, and each attempt would be cut short. So within ``WINDOW_MS`` of a
+reset, the link is reset again only if what it lost the last time has got through since.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.replication.origins import AppliedBatches
 
 BACKLOG_BYTES_MAX: Final = 16 << 10
-"""So much crosses even a slow link within a heartbeat or two. The driver leaves it queued."""
+"""So much crosses even a slow link within a heartbeat or two."""
 
-REPEATED_MS_MAX: Final = 60_000
-"""How long batches count as under way, in case their node is gone and never repeats them."""
+WINDOW_MS: Final = 60_000
+"""Afterwards a reset is forgotten: a node that is gone never repeats its batches."""
+
+RESETS_MAX: Final = 6
+"""In one window, so that even data which ``Silence`` does not describe gets its turn."""
+
+
+class Silence(NamedTuple):
+    """How far the log had got when this node gave up a peer.
+
+    Attributes:
+        held_index: up to which the peer is known to hold the log.
+        under_way: ``applied``, and this node's own batches, and those it has admitted as leader.
+    """
+
+    peer: int
+    held_index: int
+    applied_index: int
+    applied: AppliedBatches
+    under_way: AppliedBatches
+
+    def is_past(self, earlier: Silence) -> bool:
+        """Whether all that may have been queued for the peer then has got through."""
+        return (
+            self.applied.includes(earlier.under_way)  # new writes
+            and self.applied_index > earlier.applied_index  # entries of earlier leaders
+            and self.held_index >= earlier.applied_index  # what the peer needed to catch up
+        )
 
 
 class Backlog:
-    """What was under way when this node last discarded its backlog."""
+    """The rule for one link, across its connections."""
 
     def __init__(self) -> None:
-        self._until_ms = self._applied_index = 0
-        self._under_way = AppliedBatches()
+        self._last: Silence | None = None
+        self._window_ends_ms = self._resets = 0
 
-    def discard(
-        self, now_ms: int, applied_index: int, applied: AppliedBatches, under_way: AppliedBatches
-    ) -> bool:
-        """Whether to discard now; ``under_way`` is what ``applied`` will be if nothing is lost."""
-        is_through = applied_index > self._applied_index and applied.includes(self._under_way)
-        if now_ms < self._until_ms and not is_through:
+    def discard(self, queued_bytes: int, now_ms: int, silence: Silence) -> bool:
+        """Whether to reset the link now; if so, the caller must."""
+        if queued_bytes <= BACKLOG_BYTES_MAX:
             return False
-        self._until_ms = now_ms + REPEATED_MS_MAX
-        self._applied_index, self._under_way = applied_index, under_way
+        if self._last is None or now_ms >= self._window_ends_ms:
+            self._window_ends_ms, self._resets = now_ms + WINDOW_MS, 0
+        elif self._resets >= RESETS_MAX or not silence.is_past(self._last):
+            return False
+        self._last = silence
+        self._resets += 1
         return True

@@ -52,7 +52,7 @@ from quorate.consensus.engine import (
 )
 from quorate.consensus.entry import WITHHELD_BODY, Entry, EntryKind, SnapshotMeta
 from quorate.errors import InvariantBroken, RemoteProtocolError
-from quorate.replication.backlog import Backlog
+from quorate.replication.backlog import Silence
 from quorate.replication.barriers import ReadBarriers
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.controls import (
@@ -149,7 +149,6 @@ class Replica(Replicated):
         self.leadership = Leadership(0, NO_LEADER, established=False)
         self._outbox = Outbox(node_id, incarnation, settings.resend_ms)
         self._proposer = Proposer(settings.queued_bytes_max, settings.entry_bytes_max)
-        self._link_backlog = Backlog()
         self._digests = DigestAgreement(node_id, settings.digest_interval, may_compare)
         self._snapshots = SnapshotPolicy(
             settings.snapshot_bytes_min, settings.snapshot_factor, node_id, settings.data_bytes_max
@@ -611,7 +610,7 @@ class Replica(Replicated):
             self._on_denial(effects.denial, turn)
         if effects.read_log or effects.silent_peers:
             turn.read_log += effects.read_log
-            self._give_up(effects.silent_peers, turn)
+            turn.silences += tuple(self._silence(*each) for each in effects.silent_peers)
         for token, index in effects.barriers:
             self._barriers.add(token, index)
         if effects.configuration is not None:
@@ -626,14 +625,11 @@ class Replica(Replicated):
         if self._barriers_waiting:
             self._release_barriers(turn)
 
-    def _give_up(self, silent_peers: tuple[int, ...], turn: Turn) -> None:
-        if not silent_peers:
-            return
+    def _silence(self, peer: int, held_index: int) -> Silence:
         under_way = self._proposer.admitted(self._applied)
         if len(self._outbox):
             under_way.advance(self.node_id, self.incarnation, self._outbox.number_last)
-        if self._link_backlog.discard(self._now_ms, self.applied_index, self._applied, under_way):
-            turn.silent_peers += silent_peers
+        return Silence(peer, held_index, self.applied_index, self._applied.copy(), under_way)
 
     def _release_barriers(self, turn: Turn) -> None:
         if self._barriers_waiting and not self._is_witness:  # a witness cannot serve reads

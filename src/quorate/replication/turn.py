@@ -23,6 +23,7 @@ from quorate.consensus.engine import (
 )
 from quorate.consensus.entry import Persist, SnapshotMeta
 from quorate.errors import SettingsError
+from quorate.replication.backlog import Silence
 from quorate.replication.log_state import LEVEL_MAX
 
 
@@ -71,7 +72,7 @@ class Turn:
         save_snapshot: start writing a snapshot.
         read_snapshot: chunks of a snapshot to read for peers; answer with ``SnapshotRead``.
         read_log: entries to read back from the log for peers; answer with ``LogRead``.
-        silent_peers: reset the links to these that have more than ``BACKLOG_BYTES_MAX`` queued.
+        silences: discard what is queued for these peers, as ``backlog.py`` decides.
         submitted: number of the newest local batch, when this turn is the first that knows of it;
             0 when there is none. With ``results`` a driver can time batches.
         departed: local batches up to this number are in the leader's log, or on their way to the
@@ -97,7 +98,7 @@ class Turn:
     save_snapshot: SnapshotJob | None = None
     read_snapshot: list[ReadSnapshot]
     read_log: tuple[ReadLog, ...] = ()
-    silent_peers: tuple[int, ...] = ()
+    silences: tuple[Silence, ...] = ()
     submitted: int = 0
     departed: int = 0
     role_changes: list[RoleChange]

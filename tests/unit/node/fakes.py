@@ -30,7 +30,7 @@ class FakeTurn:
     resumes: list[int] = field(default_factory=list)
     read_snapshot: list[ReadSnapshot] = field(default_factory=list)
     read_log: tuple[Any, ...] = ()
-    silent_peers: tuple[int, ...] = ()
+    silences: tuple[Any, ...] = ()
     audit_records: tuple[Any, ...] = ()
     save_snapshot: Any = None
     denial: Any = None

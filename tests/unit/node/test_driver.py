@@ -114,7 +114,7 @@ def test_peers_then_disk_then_clients() -> None:
             closings=[6],
             pauses=[7],
             resumes=[8],
-            silent_peers=(2,),
+            silences=(2,),
             abandon_snapshot=True,
             install=META,
             save_snapshot=job,

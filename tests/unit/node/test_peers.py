@@ -24,6 +24,8 @@ from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import REQUEST_CHANNEL, Request, ask
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, PEER_PROTOCOL_VERSION, Hello, encode_frame
+from quorate.replication.backlog import Silence
+from quorate.replication.origins import AppliedBatches
 from support.ports import free_ports
 
 from .fakes import PATIENCE_SECONDS, FakeServer, dialled, eventually, run, settle
@@ -436,15 +438,16 @@ def test_a_peer_that_does_not_read_loses_its_link() -> None:
 async def discards_a_backlog(one: Host, two: Host) -> None:
     """The receiver reads nothing, so the sender's kernel keeps most of a megabyte."""
     await eventually(lambda: one.network.linked() and two.network.linked())
+    silence = Silence(2, 0, 0, AppliedBatches(), AppliedBatches())
     one.network.send([(2, 1, b"small")])
-    one.network.discard_backlog(2)
+    one.network.discard_backlog(silence)
     await eventually(lambda: two.server.named("peer_received"))
     assert not one.server.named("LinkClosed")
     stalled = two.network._incoming[1].transport
     stalled.pause_reading()
     with socket.socket(fileno=os.dup(stalled.get_extra_info("socket").fileno())) as far:
         one.network.send([(2, 1, bytes(1 << 20))])
-        one.network.discard_backlog(2)
+        one.network.discard_backlog(silence)
         await eventually(lambda: far.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
     await eventually(lambda: len(one.server.named("LinkOpened")) == 2)
     one.network.send([(2, 1, b"later")])

@@ -1,32 +1,54 @@
-"""When a node discards what it has queued for a silent peer."""
+"""When a link to a silent peer is reset."""
 
 import pytest
 
-from quorate.replication.backlog import REPEATED_MS_MAX, Backlog
+from quorate.replication.backlog import BACKLOG_BYTES_MAX, RESETS_MAX, WINDOW_MS, Backlog, Silence
 from quorate.replication.origins import AppliedBatches
 
+MUCH = BACKLOG_BYTES_MAX + 1
+UNDER_WAY = [(1, 1, 5), (2, 1, 7)]
 
-def batches(*rows):
+
+def batches(rows):
     table = AppliedBatches()
     for row in rows:
         table.advance(*row)
     return table
 
 
+def silence(held_index=10, applied_index=10, applied=()):
+    return Silence(2, held_index, applied_index, batches(applied), batches(UNDER_WAY))
+
+
+def test_a_short_queue_is_kept():
+    """It does not count as a reset either."""
+    backlog = Backlog()
+    assert not backlog.discard(BACKLOG_BYTES_MAX, 0, silence())
+    assert backlog.discard(MUCH, 0, silence())
+
+
 @pytest.mark.parametrize(
-    ("after_ms", "index", "applied", "is_discarded"),
+    ("after_ms", "later", "is_reset"),
     [
-        (1, 11, [(1, 1, 5), (2, 1, 7)], True),
-        (1, 11, [(1, 1, 5), (2, 2, 1)], True),  # node 2 has restarted, and forgotten its batches
-        (1, 10, [(1, 1, 5), (2, 1, 7)], False),
-        (1, 99, [(1, 1, 5), (2, 1, 6), (3, 1, 80)], False),
-        (REPEATED_MS_MAX - 1, 10, [], False),
-        (REPEATED_MS_MAX, 10, [], True),
+        (1, silence(10, 11, UNDER_WAY), True),
+        (1, silence(10, 11, [(1, 1, 5), (2, 2, 1)]), True),  # node 2 has restarted
+        (1, silence(9, 11, UNDER_WAY), False),
+        (1, silence(10, 10, UNDER_WAY), False),
+        (1, silence(99, 99, [(1, 1, 5), (2, 1, 6), (3, 1, 80)]), False),
+        (WINDOW_MS - 1, silence(), False),
+        (WINDOW_MS, silence(), True),
     ],
 )
-def test_a_second_discard_needs_progress_or_time(after_ms, index, applied, is_discarded):
+def test_a_second_reset_needs_progress_or_time(after_ms, later, is_reset):
     """The writes of other nodes are no sign that the discarded ones got through."""
-    backlog, under_way = Backlog(), batches((1, 1, 5), (2, 1, 7))
-    assert backlog.discard(500, 10, batches(), under_way)
-    assert backlog.discard(500 + after_ms, index, batches(*applied), under_way) == is_discarded
-    assert not backlog.discard(500 + after_ms, index, batches(*applied), under_way)
+    backlog = Backlog()
+    assert backlog.discard(MUCH, 500, silence())
+    assert backlog.discard(MUCH, 500 + after_ms, later) == is_reset
+    assert not backlog.discard(MUCH, 500 + after_ms, later)
+
+
+def test_resets_are_bounded_whatever_the_progress():
+    """So the rest of each window is free of them."""
+    backlog, times = Backlog(), range(0, 2 * WINDOW_MS, 1_000)
+    resets = [ms for ms in times if backlog.discard(MUCH, ms, silence(ms, ms, UNDER_WAY))]
+    assert resets == [ms for ms in times if ms % WINDOW_MS < 1_000 * RESETS_MAX]

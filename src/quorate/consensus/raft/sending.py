@@ -70,7 +70,7 @@ def check_quorum(state: RaftState, leading: LeaderState) -> None:
     heard_ms = state.quorum.committed(actives)
     if state.now_ms - heard_ms >= state.settings.election_timeout_ms:
         state.ignore("stepped down: no majority answers")
-        state.out.silent_peers += tuple(peer.node_id for peer in leading.peers)
+        state.out.silent_peers += tuple((peer.node_id, peer.match_index) for peer in leading.peers)
         state.become_follower(state.term, NO_LEADER, "no majority answers")
 
 

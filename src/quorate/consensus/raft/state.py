@@ -287,7 +287,7 @@ class RaftState:
         silent_ms = self.now_ms - self.timer.heard_leader_ms
         was_following = self.leader not in (NO_LEADER, self.node_id)
         if was_following and silent_ms >= self.settings.election_timeout_ms:
-            self.out.silent_peers += (self.leader,)
+            self.out.silent_peers += ((self.leader, self.commit_index),)
         self.leader = leader
         self.timer.is_leader_gone = False
         self.fail_forwarded_reads()

@@ -43,7 +43,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, common_version, encode_frame
-from quorate.replication.backlog import BACKLOG_BYTES_MAX
+from quorate.replication.backlog import Backlog, Silence
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
 from quorate.service.server import CoordinationServer
 from quorate.transports.failures import is_about_certificate, with_names
@@ -92,6 +92,7 @@ class PeerLink:
         self._retry: asyncio.Handle | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._dialled_seconds = 0.0
+        self._backlog = Backlog()
         self._logged: dict[Address, str] = {}  # last message per address since the link was up
 
     def start(self) -> None:
@@ -124,13 +125,14 @@ class PeerLink:
         if unread > self.context.buffer_bytes_max:
             self._reset(transport, f"leaves {unread} bytes unread; link dropped")
 
-    def discard_backlog(self) -> None:
+    def discard_backlog(self, silence: Silence) -> None:
         """Reset the link if much is queued on it, here or in the kernel."""
         connection = self._connection
         if not self.is_established or connection is None or connection.transport.is_closing():
             return
         transport = connection.transport
-        if (queued := queued_bytes(transport)) > BACKLOG_BYTES_MAX:
+        queued = queued_bytes(transport)
+        if self._backlog.discard(queued, int(1000 * asyncio.get_running_loop().time()), silence):
             self._reset(transport, f"is silent, and {queued} bytes wait for it; link dropped")
 
     def _reset(self, transport: asyncio.Transport, reason: str) -> None:

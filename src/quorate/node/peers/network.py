@@ -44,6 +44,7 @@ from quorate.node.peers.requests import Answer, AnsweringSide
 from quorate.node.security.identity import names_nodes
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_frame
+from quorate.replication.backlog import Silence
 from quorate.replication.controls import LinkBusy
 from quorate.service.controls import NodeAddresses
 from quorate.service.server import CoordinationServer
@@ -138,10 +139,10 @@ class PeerNetwork:
             if link is not None:
                 link.send(parts)
 
-    def discard_backlog(self, peer: int) -> None:
+    def discard_backlog(self, silence: Silence) -> None:
         """Reset the link to a peer if much is queued on it."""
-        if (link := self._links.get(peer)) is not None:
-            link.discard_backlog()
+        if (link := self._links.get(silence.peer)) is not None:
+            link.discard_backlog(silence)
 
     def linked(self) -> list[int]:
         """Ids of the nodes with an established link."""

@@ -39,6 +39,7 @@ from quorate.lab.simulation.model.network import VirtualNetwork
 from quorate.lab.simulation.model.peer_ports import CONNECT_US, Machine, PeerPorts
 from quorate.lab.simulation.world import World
 from quorate.protocol.peer import Hello
+from quorate.replication.backlog import Silence
 from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.replication.incarnations import era_of
 from quorate.replication.log_state import LEVEL_MAX
@@ -105,12 +106,12 @@ class DialledLinks:
         if link is not None and link.far is not None:
             self._network.send(sender, link.far.host.number, channel, payload)
 
-    def discard_backlog(self, sender: int, receiver: int) -> None:
+    def discard_backlog(self, sender: int, receiver: int, silence: Silence) -> None:
         """Reset the link to a node if much is queued on it."""
         process = self._processes.get(sender)
         link = process.links.get(receiver) if process is not None else None
         if link is not None and link.far is not None:
-            self._network.discard_backlog(sender, link.far.host.number)
+            self._network.discard_backlog(sender, link.far.host.number, silence)
 
     def deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         """A message arrives at a machine."""

@@ -47,7 +47,7 @@ class DirectLinks:
         self._hosts = hosts
         self._hints = hints
         self.send: Callable[[int, int, int, bytes], None] = network.send
-        self.discard_backlog: Callable[[int, int], None] = network.discard_backlog
+        self.discard_backlog = network.discard_backlog
 
     def deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         """A message arrives."""

@@ -68,6 +68,7 @@ from quorate.lab.simulation.model.start_up import (
 )
 from quorate.lab.simulation.observer import Observer
 from quorate.lab.simulation.world import World
+from quorate.replication.backlog import Silence
 from quorate.replication.controls import LinkBusy, ReplicaControl, SnapshotFailed
 from quorate.replication.marks import last_marks_note
 from quorate.replication.replica import Replica
@@ -208,7 +209,7 @@ class Host:
         self.life = 0
         self.core: Any = None
         self.send: Callable[[int, int, int, bytes], None] = lambda *_: None
-        self.discard_backlog: Callable[[int, int], None] = lambda *_: None
+        self.discard_backlog: Callable[[int, int, Silence], None] = lambda *_: None
         self.on_turn: Callable[[Host, Any], None] = lambda *_: None
         self.on_moment: Callable[[str, int], None] = lambda _moment, _node: None
         self.members: Members | None = None
@@ -769,8 +770,8 @@ class Host:
             self.send(self.number, peer, channel, payload)
             if channel == Channel.FORWARD:
                 self.on_moment(FORWARDS, self.node_id)
-        for peer in turn.silent_peers:
-            self.discard_backlog(self.number, peer)
+        for silence in turn.silences:
+            self.discard_backlog(self.number, silence.peer, silence)
         if turn.persists:
             self.checkers.durability.on_asked(self.node_id, turn.persists)
             self._queue += turn.persists

@@ -14,13 +14,14 @@ Invariants:
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
 from quorate.lab.simulation.model.links import FATE_BITS, FATES, Link, LinkQuality, receive_damaged
 from quorate.lab.simulation.world import World
-from quorate.replication.backlog import BACKLOG_BYTES_MAX
+from quorate.replication.backlog import Backlog, Silence
 
 HELD_MESSAGES_MAX = 2_000
 """A clogged link holds this many messages; more are lost, as by a sender's full buffer."""
@@ -89,6 +90,7 @@ class VirtualNetwork:
         self._outbound_cut: set[int] = set()
         self._flaps: dict[tuple[int, int], object] = {}
         self._dropped: set[int] = set()
+        self._backlogs: dict[tuple[int, int], Backlog] = defaultdict(Backlog)
 
     # ---- messages ------------------------------------------------------------------------------
 
@@ -213,11 +215,11 @@ class VirtualNetwork:
             fresh = self._make_link(sender, receiver)
             fresh.block(clogged=link.is_clogged and not link.is_opening)
 
-    def discard_backlog(self, sender: int, receiver: int) -> None:
+    def discard_backlog(self, sender: int, receiver: int, silence: Silence) -> None:
         """Break a one-way link if much is queued on it."""
         link, now_us = self._links.get((sender, receiver)), self._world.now_us
         queued_bytes = (link.free_us - now_us) * link.bytes_per_ms // 1_000 if link else 0
-        if queued_bytes > BACKLOG_BYTES_MAX:
+        if self._backlogs[sender, receiver].discard(queued_bytes, now_us // 1_000, silence):
             self.break_link(sender, receiver)
             self._world.after(0, partial(self.on_broken, sender, receiver))
 
