@@ -399,9 +399,8 @@ async def test_a_catch_up_that_silences_each_leader_is_not_cut_short_again(clust
         for node in nodes:
             others = [other.number for other in nodes if other is not node]
             free_us = max(network.link(node.number, other).free_us for other in others)
+            change = network.clog if free_us / 1e6 > now() + 0.1 else network.unclog
             for other in others:
-                (network.clog if free_us / 1e6 > now() + 0.1 else network.unclog)(
-                    other, node.number
-                )
+                change(other, node.number)
         await asyncio.sleep(0.05)
     network.heal()
