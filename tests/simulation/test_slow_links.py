@@ -9,7 +9,7 @@ import pytest
 
 import quorate
 from quorate.consensus.engine import Arriving, TransferLeadership
-from quorate.consensus.raft import catch_up, engine, reads
+from quorate.consensus.raft import catch_up, engine, reads, sending
 from quorate.replication import backlog, outbox
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.proposer import Proposer
@@ -64,6 +64,10 @@ def forgets_admitted_batches(patches):
 def ignores_what_the_peer_holds(patches):
     is_past = backlog.Silence.is_past
     patches.put(backlog.Silence, "is_past", lambda a, b: is_past(a._replace(held_index=1 << 60), b))
+
+
+def ignores_witnesses(patches):
+    patches.put(sending, "_given_up", lambda it: tuple((peer.node_id, 0) for peer in it.peers))
 
 
 def slow_down(cluster):
@@ -261,12 +265,12 @@ async def queue_writes(cluster, node, stack, size_bytes):
     await asyncio.sleep(0.2)
 
 
-async def is_replaced_when_deaf(cluster, leader, size_bytes):
-    """Whether another node leads within 2 s, although much is queued on this leader's links."""
+async def is_replaced_when_deaf(cluster, leader, size_bytes, seconds=2):
+    """Whether another node leads after this time, although this leader has much queued."""
     async with AsyncExitStack() as stack:
         await queue_writes(cluster, leader, stack, size_bytes)
         cluster.groups[1].network.isolate_inbound(leader.number)
-        await asyncio.sleep(2)
+        await asyncio.sleep(seconds)
         successor = cluster.leader()
         cluster.groups[1].network.heal()
     return successor not in (None, leader)
@@ -283,6 +287,16 @@ def test_the_backlog_of_a_deaf_leader_does_not_delay_the_election(size_bytes):
         assert await is_replaced_when_deaf(cluster, leader, size_bytes)
 
     story()
+
+
+@catches(ignores_witnesses)
+@in_virtual_time(nodes=2, spares=1)
+async def test_a_deaf_leader_with_a_witness_lets_its_backlog_arrive(cluster):
+    """The witness is ahead of the other voter, and elects it only once that has caught up."""
+    cluster.groups[1].add_witness(3)
+    await asyncio.sleep(3)
+    leader, *_ = slow_down(cluster)
+    assert await is_replaced_when_deaf(cluster, leader, 100_000, seconds=3 * VALUE_SECONDS)
 
 
 @catches(ignores_progress)

@@ -99,6 +99,7 @@ class SimulatedCluster:
 
     Args:
         nodes: in each group.
+        spares: further machines in each group, for nodes that a test adds.
         apart_ms: the round trip between any two groups. A client is beside the one that it enters.
         replica: fields of ``ReplicaSettings``.
         **service: fields of ``ServiceSettings``.
@@ -110,25 +111,28 @@ class SimulatedCluster:
 
     checks_groups = False
 
-    def __init__(self, *, nodes=1, groups=1, seed=0, apart_ms=0, replica=None, **service):
+    def __init__(self, *, nodes=1, spares=0, groups=1, seed=0, apart_ms=0, replica=None, **service):
         self.world = World(seed)
         self.loop = _LoggingLoop(self.world, self.world.rng("loop"))
         self.sockets = _Sockets(self.world, {})
         self.sockets.apart_ms = apart_ms
         self._replica, self._service = ReplicaSettings(**replica or {}), service
         self._clients = self._blocked_until_us = 0
-        self.groups = {number: self._make_group(number, nodes) for number in range(1, groups + 1)}
+        self.groups = {
+            number: self._make_group(number, nodes, spares) for number in range(1, groups + 1)
+        }
         self._supervisors = {}
         if groups > 1:
             self._supervise(Namespace(list(self.groups.values()), self.sockets, Counter()))
         for group in self.groups.values():
             group.start()
 
-    def _make_group(self, number, nodes):
+    def _make_group(self, number, nodes, spares):
         group = VirtualCluster(
             GroupWorld(self.world, number),
             Checkers(),
             nodes=nodes,
+            spares=spares,
             build=self._build,
             cluster_id=b"simulated-group%d" % number,
             group=number,

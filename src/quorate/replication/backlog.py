@@ -53,16 +53,14 @@ class Backlog:
 
     def __init__(self) -> None:
         self._last: Silence | None = None
-        self._window_ends_ms = self._resets = 0
+        self._resets_ms: list[int] = []
 
     def discard(self, queued_bytes: int, now_ms: int, silence: Silence) -> bool:
         """Whether to reset the link now; if so, the caller must."""
-        if queued_bytes <= BACKLOG_BYTES_MAX:
+        recent_ms = [ms for ms in self._resets_ms if now_ms - ms < WINDOW_MS]
+        if queued_bytes <= BACKLOG_BYTES_MAX or len(recent_ms) >= RESETS_MAX:
             return False
-        if self._last is None or now_ms >= self._window_ends_ms:
-            self._window_ends_ms, self._resets = now_ms + WINDOW_MS, 0
-        elif self._resets >= RESETS_MAX or not silence.is_past(self._last):
+        if recent_ms and self._last is not None and not silence.is_past(self._last):
             return False
-        self._last = silence
-        self._resets += 1
+        self._last, self._resets_ms = silence, [*recent_ms, now_ms]
         return True

@@ -70,8 +70,18 @@ def check_quorum(state: RaftState, leading: LeaderState) -> None:
     heard_ms = state.quorum.committed(actives)
     if state.now_ms - heard_ms >= state.settings.election_timeout_ms:
         state.ignore("stepped down: no majority answers")
-        state.out.silent_peers += tuple((peer.node_id, peer.match_index) for peer in leading.peers)
+        state.out.silent_peers += _given_up(leading)
         state.become_follower(state.term, NO_LEADER, "no majority answers")
+
+
+def _given_up(leading: LeaderState) -> tuple[tuple[int, int], ...]:
+    """The members whose queued entries may be discarded, each with its match index.
+
+    A witness gets entries without payloads, so at once. It votes only for a node that has them too.
+    """
+    if any(peer.is_witness for peer in leading.peers):
+        return ()
+    return tuple((peer.node_id, peer.match_index) for peer in leading.peers)
 
 
 # ---- sending -----------------------------------------------------------------------------------
