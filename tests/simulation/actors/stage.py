@@ -19,7 +19,7 @@ def staged(test, groups=1, **service):
     @wraps(test)
     def run(**fixtures):
         cluster = SimulatedCluster(groups=groups, **service)
-        TcpStack(cluster.loop, cluster.world, cluster.world.rng("workers"), {})
+        cluster.tcp = TcpStack(cluster.loop, cluster.world, cluster.world.rng("workers"), {})
         cluster.run(partial(_play, test, cluster, fixtures))
 
     _, *fixtures = inspect.signature(test).parameters.values()

@@ -105,3 +105,16 @@ async def test_a_new_class_is_served_while_a_group_is_down(on):
     await asyncio.sleep(30)
     assert {await on.client.actor(str(n), Tally).add() for n in range(30)} == {2}
     assert {await on.client.group_of(f"/actors/Tally/{n}") for n in range(8)} == {1, 2}
+
+
+@staged
+async def test_a_call_gives_up_a_connection_that_died_silently_after_ten_seconds(on):
+    """As when a firewall forgets it while it is idle; the call then takes a new one."""
+    await on.worker(Tally)
+    caller, loop = await on.connect(), asyncio.get_running_loop()
+    assert await caller.actor("a", Tally).add() == 1
+    await asyncio.sleep(20)
+    on.server.tcp.strike("sever", 0)
+    start = loop.time()
+    assert await caller.actor("a", Tally).add() == 2
+    assert 10 <= loop.time() - start < 11

@@ -100,7 +100,7 @@ class Link(wire.Channel, Generic[C]):
         call.written_to = self
         self.put(ask, at_once=len(self.calls) == 1)
         if not self._is_check_due:
-            self._is_check_due, self._silences = True, 0
+            self._is_check_due, self._silences = True, 1  # the first period is all silence
             self._host.later(SILENCE_MS, self._check_silence)
 
     def _on_frame(self, frame: wire.Frame) -> None:

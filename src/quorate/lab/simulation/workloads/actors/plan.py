@@ -68,7 +68,7 @@ class BankPlan(StepPlan):
             at_us = rng.draw(scenario.duration_us + 1)
             self._burst(at_us)
             self._play(at_us, (2, f"poison {rng.pick(self._keys)}{self._maybe(0.5, 'mail')}"))
-        if not self._is_calm and rng.chance(0.02):  # seldom: it takes 15 s to notice
+        if not self._is_calm and rng.chance(0.02):  # seldom: it takes 10 to 15 s to notice
             self._add(rng.draw(scenario.duration_us + 1), self._client(), "sever")
 
     def _settings(self, client: int) -> str:
