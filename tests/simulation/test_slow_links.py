@@ -66,6 +66,12 @@ def ignores_what_the_peer_holds(patches):
     patches.put(backlog.Silence, "is_past", lambda a, b: is_past(a._replace(held_index=1 << 60), b))
 
 
+def waits_for_stopped_nodes(patches):
+    includes = AppliedBatches.includes
+    first_starts = dict.fromkeys(range(1, 6), 1)
+    patches.put(AppliedBatches, "includes", lambda a, b, _: includes(a, b, first_starts))
+
+
 def ignores_witnesses(patches):
     patches.put(sending, "_given_up", lambda it: tuple((peer.node_id, 0) for peer in it.peers))
 
@@ -311,6 +317,37 @@ async def test_a_leader_that_goes_deaf_again_is_replaced_as_soon(cluster):
     await until(lambda: cluster.leader() is leader)
     assert await is_replaced_when_deaf(cluster, leader, 100_000)
     assert now() < end
+
+
+@catches(waits_for_stopped_nodes)
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_discarded_write_of_a_stopped_node_is_not_awaited(restarts):
+    """Nobody will send it again, so it does not delay the election after a second fault."""
+
+    @in_virtual_time(nodes=5)
+    async def story(cluster):
+        (leader, writer, other, *_), end = slow_down(cluster), now() + backlog.WINDOW_MS / 1_000
+        network = cluster.groups[1].network
+        async with AsyncExitStack() as stack:
+            client = await stack.enter_async_context(cluster.connect(cluster.address(writer)))
+            lost = asyncio.ensure_future(client.create("/large", VALUE))
+            await until(lambda: network.link(leader.number, other.number).free_us / 1e6 > now() + 2)
+            outage = stack.enter_context(cluster.stop(writer))
+            stack.enter_context(cluster.cut(client))  # so the node has no new batch after a restart
+            lost.cancel()
+            network.isolate_inbound(leader.number)
+            await asyncio.sleep(2)
+            network.heal()
+            if restarts:
+                outage.end()
+            await asyncio.sleep(5)
+            cluster.leader().control(TransferLeadership(leader.node_id))
+            await until(lambda: cluster.leader() is leader)
+            assert leader.replica.statistics().bytes_applied < len(VALUE)
+            assert await is_replaced_when_deaf(cluster, leader, 100_000)
+            assert now() < end
+
+    story()
 
 
 @catches(keeps_its_backlog)

@@ -19,7 +19,7 @@ BACKLOG_BYTES_MAX: Final = 16 << 10
 """So much crosses even a slow link within a heartbeat or two."""
 
 WINDOW_MS: Final = 60_000
-"""Afterwards a reset is forgotten: a node that is gone never repeats its batches."""
+"""Afterwards a reset is forgotten, even if its data has not got through."""
 
 RESETS_MAX: Final = 6
 """In one window, so that even data which ``Silence`` does not describe gets its turn."""
@@ -31,6 +31,7 @@ class Silence(NamedTuple):
     Attributes:
         held_index: up to which the peer is known to hold the log.
         under_way: ``applied``, and this node's own batches, and those it has admitted as leader.
+        running: the incarnations of this node and of its linked peers. No others repeat batches.
     """
 
     peer: int
@@ -38,11 +39,12 @@ class Silence(NamedTuple):
     applied_index: int
     applied: AppliedBatches
     under_way: AppliedBatches
+    running: dict[int, int]
 
     def is_past(self, earlier: Silence) -> bool:
         """Whether all that may have been queued for the peer then has got through."""
         return (
-            self.applied.includes(earlier.under_way)  # new writes
+            self.applied.includes(earlier.under_way, self.running)  # new writes
             and self.applied_index > earlier.applied_index  # entries of earlier leaders
             and self.held_index >= earlier.applied_index  # what the peer needed to catch up
         )
@@ -52,15 +54,14 @@ class Backlog:
     """The rule for one link, across its connections."""
 
     def __init__(self) -> None:
-        self._last: Silence | None = None
-        self._resets_ms: list[int] = []
+        self._resets: list[tuple[int, Silence]] = []  # each with its time
 
     def discard(self, queued_bytes: int, now_ms: int, silence: Silence) -> bool:
         """Whether to reset the link now; if so, the caller must."""
-        recent_ms = [ms for ms in self._resets_ms if now_ms - ms < WINDOW_MS]
-        if queued_bytes <= BACKLOG_BYTES_MAX or len(recent_ms) >= RESETS_MAX:
+        recent = [(ms, earlier) for ms, earlier in self._resets if now_ms - ms < WINDOW_MS]
+        if queued_bytes <= BACKLOG_BYTES_MAX or len(recent) >= RESETS_MAX:
             return False
-        if recent_ms and self._last is not None and not silence.is_past(self._last):
+        if recent and not silence.is_past(recent[-1][1]):
             return False
-        self._last, self._resets_ms = silence, [*recent_ms, now_ms]
+        self._resets = [*recent, (now_ms, silence)]
         return True

@@ -20,11 +20,12 @@ from quorate.consensus.engine import (
 
 
 class LinkOpened(NamedTuple):
-    """A peer's link is up; earlier messages may have been lost. The flags are from its hello."""
+    """A peer's link is up; earlier messages may have been lost. The rest is from its hello."""
 
     peer: int
     reports: bool = True
     has_marks: bool = True
+    incarnation: int = 0
 
 
 class LinkClosed(NamedTuple):

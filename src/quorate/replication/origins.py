@@ -14,6 +14,7 @@ Invariants:
 from __future__ import annotations
 
 import struct
+from collections.abc import Mapping
 
 from quorate.errors import RemoteProtocolError
 
@@ -43,9 +44,13 @@ class AppliedBatches:
         """In a copy that looks ahead, count this batch and all earlier ones of its node."""
         self._last[node] = (incarnation, number)
 
-    def includes(self, other: AppliedBatches) -> bool:
-        """Whether no batch of the other table is still to come."""
-        return all(self._last.get(node, (0, 0)) >= last for node, last in other._last.items())
+    def includes(self, other: AppliedBatches, running: Mapping[int, int]) -> bool:
+        """Whether no batch of the other table is still to come from these incarnations."""
+        return all(
+            self._last.get(node, (0, 0)) >= (incarnation, number)
+            for node, (incarnation, number) in other._last.items()
+            if running.get(node) == incarnation
+        )
 
     def incarnation(self, node: int) -> int:
         """The newest incarnation of this node of which a batch was applied; 0 when none was."""

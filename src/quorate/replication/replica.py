@@ -156,6 +156,7 @@ class Replica(Replicated):
         self.timekeeper = Timekeeper(node_id, settings.level_max, settings.release)
         self.reporter = Reporter(node_id, engine.configuration(), settings)
         self.timekeeper.set_limits(settings.level_offered, settings.data_bytes_max)
+        self._running = {node_id: incarnation}  # and the incarnations of the linked peers
         self._now_ms = 0
         self._issued = self._durable = 0  # persistence sequences
         self._waiting_for_disk: deque[tuple[int, int, bytes]] = deque()
@@ -327,12 +328,14 @@ class Replica(Replicated):
     def _follow_link(self, event: LinkOpened | LinkClosed | LinkFailed | LinkBusy) -> None:
         match event:
             case LinkOpened():
+                self._running[event.peer] = event.incarnation
                 self.reporter.opened(event.peer, reports=event.reports)
                 self.engine.step(PeerOpened(event.peer, event.has_marks))
                 self.timekeeper.forget(event.peer)
                 if event.peer == self.leadership.leader:
                     self._outbox.resend()
             case LinkClosed():
+                self._running.pop(event.peer, None)
                 self.reporter.closed(event.peer)
                 self.engine.step(PeerClosed(event.peer))
                 self.timekeeper.forget(event.peer)
@@ -610,7 +613,7 @@ class Replica(Replicated):
             self._on_denial(effects.denial, turn)
         if effects.read_log or effects.silent_peers:
             turn.read_log += effects.read_log
-            turn.silences += tuple(self._silence(*each) for each in effects.silent_peers)
+            turn.silences += self._silences(effects.silent_peers)
         for token, index in effects.barriers:
             self._barriers.add(token, index)
         if effects.configuration is not None:
@@ -625,11 +628,17 @@ class Replica(Replicated):
         if self._barriers_waiting:
             self._release_barriers(turn)
 
-    def _silence(self, peer: int, held_index: int) -> Silence:
+    def _silences(self, peers: tuple[tuple[int, int], ...]) -> tuple[Silence, ...]:
+        if not peers:
+            return ()
         under_way = self._proposer.admitted(self._applied)
         if len(self._outbox):
             under_way.advance(self.node_id, self.incarnation, self._outbox.number_last)
-        return Silence(peer, held_index, self.applied_index, self._applied.copy(), under_way)
+        applied, running = self._applied.copy(), dict(self._running)
+        return tuple(
+            Silence(peer, held_index, self.applied_index, applied, under_way, running)
+            for peer, held_index in peers
+        )
 
     def _release_barriers(self, turn: Turn) -> None:
         if self._barriers_waiting and not self._is_witness:  # a witness cannot serve reads

@@ -16,8 +16,9 @@ def batches(rows):
     return table
 
 
-def silence(held_index=10, applied_index=10, applied=()):
-    return Silence(2, held_index, applied_index, batches(applied), batches(UNDER_WAY))
+def silence(held_index=10, applied_index=10, applied=(), running=((1, 1), (2, 1), (3, 1))):
+    tables = batches(applied), batches(UNDER_WAY)
+    return Silence(2, held_index, applied_index, *tables, dict(running))
 
 
 def test_a_short_queue_is_kept():
@@ -31,7 +32,9 @@ def test_a_short_queue_is_kept():
     ("after_ms", "later", "is_reset"),
     [
         (1, silence(10, 11, UNDER_WAY), True),
-        (1, silence(10, 11, [(1, 1, 5), (2, 2, 1)]), True),  # node 2 has restarted
+        (1, silence(10, 11, [(1, 1, 5), (2, 2, 1)], {1: 1, 2: 2}), True),  # node 2 has restarted
+        (1, silence(10, 11, [(1, 1, 5)], {1: 1, 2: 2}), True),  # and has written nothing since
+        (1, silence(10, 11, [(1, 1, 5)], {1: 1}), True),  # it is down
         (1, silence(9, 11, UNDER_WAY), False),
         (1, silence(10, 10, UNDER_WAY), False),
         (1, silence(99, 99, [(1, 1, 5), (2, 1, 6), (3, 1, 80)]), False),

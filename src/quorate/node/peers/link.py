@@ -163,7 +163,8 @@ class PeerLink:
         self.book.worked(str(self.address))
         self._logged.clear()
         LINK_STANDS.log(peer=self.node_id, address=self.address)
-        self.context.server.control(LinkOpened(self.node_id, hello.reports, has_marks(hello)))
+        opened = LinkOpened(self.node_id, hello.reports, has_marks(hello), hello.incarnation)
+        self.context.server.control(opened)
         self.context.wake()
 
     def lost(self, connection: OutgoingConnection) -> None:

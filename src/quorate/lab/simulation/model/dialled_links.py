@@ -404,7 +404,7 @@ class Link:
             self.far, self.hello, self.is_established = listener, hello, True
             self.established_seconds = self._exchange.world.now_us / 1e6
             self.book.worked(str(self.address))
-            process.tell(LinkOpened(self.node_id))
+            process.tell(LinkOpened(self.node_id, incarnation=listener.hello.incarnation))
             return answered
         if refusal is None and isinstance(listener, Process):
             listener.forget(process)  # it had accepted us

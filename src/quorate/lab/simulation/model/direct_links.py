@@ -65,8 +65,8 @@ class DirectLinks:
             if not host.alive:
                 return
             if known:
-                other.control(LinkOpened(node))
-                host.control(LinkOpened(other.node_id))
+                other.control(_opened(host))
+                host.control(_opened(other))
 
     def stopped(self, host: Host) -> None:
         """A node is down: the others may notice that their connections are closed."""
@@ -95,7 +95,7 @@ class DirectLinks:
 
     def _redial(self, sender: int, receiver: int) -> None:
         if self._hosts[receiver].alive and not self._network.is_cut(sender, receiver):
-            self._hosts[sender].control(LinkOpened(receiver))
+            self._hosts[sender].control(_opened(self._hosts[receiver]))
 
 
 class _BackfillListener:
@@ -107,6 +107,10 @@ class _BackfillListener:
 
     def serve(self, request: Message, then: Callable[[Message | None], None]) -> None:
         self._host.serve_entries(request, then)
+
+
+def _opened(peer: Host) -> LinkOpened:
+    return LinkOpened(peer.node_id, incarnation=peer.identity.incarnation)
 
 
 def _accepts(host: Host, peer: Host) -> bool:
