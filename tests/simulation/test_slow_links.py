@@ -11,6 +11,7 @@ import quorate
 from quorate.consensus.engine import Arriving, TransferLeadership
 from quorate.consensus.raft import catch_up, engine, reads, sending
 from quorate.replication import backlog, outbox
+from quorate.replication.controls import LinkClosed
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.proposer import Proposer
 from support.mutants import catches
@@ -70,6 +71,10 @@ def waits_for_stopped_nodes(patches):
     includes = AppliedBatches.includes
     first_starts = dict.fromkeys(range(1, 6), 1)
     patches.put(AppliedBatches, "includes", lambda a, b, _: includes(a, b, first_starts))
+
+
+def awaits_only_linked_nodes(patches):
+    patches.put(AppliedBatches, "ahead_of", lambda *_: {})
 
 
 def ignores_witnesses(patches):
@@ -412,10 +417,10 @@ async def test_a_write_that_silences_each_leader_gets_through(cluster):
     assert await seconds_through_silence(cluster, leader, nodes, follower) < 6 * VALUE_SECONDS
 
 
-@catches(forgets_admitted_batches)
+@catches(forgets_admitted_batches, awaits_only_linked_nodes)
 @in_virtual_time(nodes=5)
 async def test_a_leader_does_not_discard_a_forwarded_write_twice(cluster):
-    """It has committed other entries in between, while the write was forwarded again."""
+    """It has committed other entries in between, and lost its link to the write's node again."""
     leader, writer, other, *_ = slow_down(cluster)
     network, discarded, state = cluster.groups[1].network, [], writer.replica.engine.state
     state.settings = replace(state.settings, election_timeout_ms=60_000)  # it must not lead
@@ -428,6 +433,7 @@ async def test_a_leader_does_not_discard_a_forwarded_write_twice(cluster):
         while len(discarded) < 2:
             cluster.leader().control(TransferLeadership(leader.node_id))
             await until(is_full)
+            leader.control(LinkClosed(writer.node_id))
             network.isolate_inbound(leader.number)
             await asyncio.sleep(2)
             discarded.append(not is_full())

@@ -31,7 +31,7 @@ class Silence(NamedTuple):
     Attributes:
         held_index: up to which the peer is known to hold the log.
         under_way: ``applied``, and this node's own batches, and those it has admitted as leader.
-        running: the incarnations of this node and of its linked peers. No others repeat batches.
+        linked: the incarnation of each peer to which this node has a link.
     """
 
     peer: int
@@ -39,12 +39,16 @@ class Silence(NamedTuple):
     applied_index: int
     applied: AppliedBatches
     under_way: AppliedBatches
-    running: dict[int, int]
+    linked: dict[int, int]
 
     def is_past(self, earlier: Silence) -> bool:
-        """Whether all that may have been queued for the peer then has got through."""
+        """Whether all that may have been queued for the peer then has got through.
+
+        A node that has stopped never repeats its batches, so they are not awaited.
+        """
+        running = self.linked | self.under_way.ahead_of(self.applied)
         return (
-            self.applied.includes(earlier.under_way, self.running)  # new writes
+            self.applied.includes(earlier.under_way, running)  # new writes
             and self.applied_index > earlier.applied_index  # entries of earlier leaders
             and self.held_index >= earlier.applied_index  # what the peer needed to catch up
         )

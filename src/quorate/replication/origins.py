@@ -44,6 +44,10 @@ class AppliedBatches:
         """In a copy that looks ahead, count this batch and all earlier ones of its node."""
         self._last[node] = (incarnation, number)
 
+    def ahead_of(self, other: AppliedBatches) -> dict[int, int]:
+        """The nodes of which this table has later batches, each with its incarnation."""
+        return {n: last[0] for n, last in self._last.items() if last > other._last.get(n, (0, 0))}
+
     def includes(self, other: AppliedBatches, running: Mapping[int, int]) -> bool:
         """Whether no batch of the other table is still to come from these incarnations."""
         return all(

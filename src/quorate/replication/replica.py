@@ -156,7 +156,7 @@ class Replica(Replicated):
         self.timekeeper = Timekeeper(node_id, settings.level_max, settings.release)
         self.reporter = Reporter(node_id, engine.configuration(), settings)
         self.timekeeper.set_limits(settings.level_offered, settings.data_bytes_max)
-        self._running = {node_id: incarnation}  # and the incarnations of the linked peers
+        self._linked: dict[int, int] = {}  # peer -> incarnation
         self._now_ms = 0
         self._issued = self._durable = 0  # persistence sequences
         self._waiting_for_disk: deque[tuple[int, int, bytes]] = deque()
@@ -328,14 +328,14 @@ class Replica(Replicated):
     def _follow_link(self, event: LinkOpened | LinkClosed | LinkFailed | LinkBusy) -> None:
         match event:
             case LinkOpened():
-                self._running[event.peer] = event.incarnation
+                self._linked[event.peer] = event.incarnation
                 self.reporter.opened(event.peer, reports=event.reports)
                 self.engine.step(PeerOpened(event.peer, event.has_marks))
                 self.timekeeper.forget(event.peer)
                 if event.peer == self.leadership.leader:
                     self._outbox.resend()
             case LinkClosed():
-                self._running.pop(event.peer, None)
+                self._linked.pop(event.peer, None)
                 self.reporter.closed(event.peer)
                 self.engine.step(PeerClosed(event.peer))
                 self.timekeeper.forget(event.peer)
@@ -634,9 +634,9 @@ class Replica(Replicated):
         under_way = self._proposer.admitted(self._applied)
         if len(self._outbox):
             under_way.advance(self.node_id, self.incarnation, self._outbox.number_last)
-        applied, running = self._applied.copy(), dict(self._running)
+        applied, linked = self._applied.copy(), dict(self._linked)
         return tuple(
-            Silence(peer, held_index, self.applied_index, applied, under_way, running)
+            Silence(peer, held_index, self.applied_index, applied, under_way, linked)
             for peer, held_index in peers
         )
 

@@ -16,9 +16,9 @@ def batches(rows):
     return table
 
 
-def silence(held_index=10, applied_index=10, applied=(), running=((1, 1), (2, 1), (3, 1))):
-    tables = batches(applied), batches(UNDER_WAY)
-    return Silence(2, held_index, applied_index, *tables, dict(running))
+def silence(held_index=10, applied_index=10, applied=(), linked=((2, 1),), under_way=UNDER_WAY):
+    tables = batches(applied), batches([*under_way, *applied])
+    return Silence(2, held_index, applied_index, *tables, dict(linked))
 
 
 def test_a_short_queue_is_kept():
@@ -32,9 +32,10 @@ def test_a_short_queue_is_kept():
     ("after_ms", "later", "is_reset"),
     [
         (1, silence(10, 11, UNDER_WAY), True),
-        (1, silence(10, 11, [(1, 1, 5), (2, 2, 1)], {1: 1, 2: 2}), True),  # node 2 has restarted
-        (1, silence(10, 11, [(1, 1, 5)], {1: 1, 2: 2}), True),  # and has written nothing since
-        (1, silence(10, 11, [(1, 1, 5)], {1: 1}), True),  # it is down
+        (1, silence(10, 11, [(1, 1, 5), (2, 2, 1)], {2: 2}), True),  # node 2 has restarted
+        (1, silence(10, 11, [(1, 1, 5)], {2: 2}, []), True),  # and has written nothing since
+        (1, silence(10, 11, [(1, 1, 5)], {}, []), True),  # it is down
+        (1, silence(10, 11, [(1, 1, 5)], {}), False),  # but its batch is under way again
         (1, silence(9, 11, UNDER_WAY), False),
         (1, silence(10, 10, UNDER_WAY), False),
         (1, silence(99, 99, [(1, 1, 5), (2, 1, 6), (3, 1, 80)]), False),
