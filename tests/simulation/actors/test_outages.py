@@ -1,4 +1,4 @@
-"""Workers start and stop while the cluster, or one of its groups, is down."""
+"""Workers and calls while the cluster or a group is down, or a link is dead or slow."""
 
 import asyncio
 from dataclasses import dataclass
@@ -7,8 +7,12 @@ import pytest
 
 import quorate
 from process.actors.stage import until
+from quorate.actors.core.peer import Peer
+from quorate.client.core.actors.link import Link
+from quorate.lab.simulation.workloads.actors.connections import Side
 from quorate.protocol.shards import range_of
 from simulation.actors.stage import staged, staged_in_two_groups
+from support.mutants import catches
 
 
 @dataclass
@@ -118,3 +122,42 @@ async def test_a_call_gives_up_a_connection_that_died_silently_after_ten_seconds
     start = loop.time()
     assert await caller.actor("a", Tally).add() == 2
     assert 10 <= loop.time() - start < 11
+
+
+@dataclass
+class Echo:
+    @quorate.query
+    async def echo(self, data: bytes) -> bytes:
+        return data
+
+
+def worker_waits_for_the_whole_frame(patches):
+    patches.put(Peer, "_on_part_of_frame", lambda _: None)
+
+
+def caller_waits_for_the_whole_frame(patches):
+    patches.put(Link, "_on_part_of_frame", lambda _: None)
+
+
+@catches(worker_waits_for_the_whole_frame, caller_waits_for_the_whole_frame)
+@staged
+async def test_a_large_call_on_a_slow_link_is_no_silence(on):
+    """It takes 20 s in each direction, and so would a probe and its answer."""
+    await on.worker(Echo)
+    caller, loop, write = await on.connect(), asyncio.get_running_loop(), Side.write
+    actor, data = caller.actor("a", Echo, timeout_ms=60_000), bytes(400_000)
+    await actor.echo(b"")
+
+    def write_slowly(side, whole):
+        for at in range(0, len(whole), 10_000):
+            part = whole[at : at + 10_000]
+            free_us = max(side.other.arrival_us, on.server.world.now_us)
+            side.other.arrival_us = free_us + 50 * len(part)
+            write(side, part)
+
+    start = loop.time()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Side, "write", write_slowly)
+        answers = await asyncio.gather(actor.echo(data), return_exceptions=True)
+    assert answers == [data]
+    assert 40 <= loop.time() - start < 41

@@ -16,6 +16,7 @@ from quorate.client.core.actors.wire import Reply, Status
 UNCONFIRMED_MAX: Final = 1 << 18
 PROOF_MS: Final = 500
 """How long a connected caller has to prove a new secret."""
+SIGN_OF_LIFE_MS: Final = 1_000
 
 Confirm: TypeAlias = Callable[[str], None]
 """Is given the id of a call once the caller has confirmed that it received the answer."""
@@ -38,7 +39,7 @@ class Peer(wire.Channel):
         self._address, self._access, self._expected = address, access, b""
         self._on_trusted, self._on_request, self._report_closed = on_trusted, on_request, on_closed
         self._unconfirmed: deque[tuple[Confirm, str] | None] = deque()  # one for each reply
-        self._confirmed = 0
+        self._confirmed = self._sign_due_ms = 0
         self._callers_nonce = b""
         self._stop_closing: Stop | None = None
 
@@ -61,6 +62,12 @@ class Peer(wire.Channel):
                 self._stop_closing = None
         else:
             self.close("it has sent an unexpected frame")
+
+    def _on_part_of_frame(self) -> None:
+        """On a slow link, the caller's probe waits behind the rest, so answer it in advance."""
+        if (now_ms := self._host.now_ms()) >= self._sign_due_ms:
+            self._sign_due_ms = now_ms + SIGN_OF_LIFE_MS
+            self.reply(Reply(0, Status.DONE))
 
     def challenge(self) -> None:
         """Close the connection unless the caller soon proves the new secret.

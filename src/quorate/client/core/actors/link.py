@@ -118,6 +118,9 @@ class Link(wire.Channel, Generic[C]):
         else:
             self.close("it has sent an unexpected frame")
 
+    def _on_part_of_frame(self) -> None:
+        self._silences = 0  # the answer to a probe waits behind the rest
+
     def _on_proof(self, proof: wire.Proof) -> None:
         proven = (self.address, self._nonce, proof.nonce)
         if not hmac.compare_digest(proof.digest, wire.digest(self._secret, b"w", *proven)):

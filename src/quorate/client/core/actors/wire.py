@@ -8,6 +8,8 @@
 When the secret is replaced, the worker sends a nonce in a Reply with the xid 0, and the caller a
 Proof under the new secret. Earlier releases ignore that Reply; they are cut off, and connect again.
 
+A Reply with the xid 0 and no nonce is a sign of life. It answers a probe, or a part of a frame.
+
 Readers ignore the fields at the end of a frame that they do not know. So a worker's Proof has its
 ``LEVEL``, and a caller holds back the calls that a worker of a lower one would get wrong.
 
@@ -245,6 +247,9 @@ class Channel(ABC):
     def _on_frame(self, frame: Frame) -> None: ...
 
     @abstractmethod
+    def _on_part_of_frame(self) -> None: ...
+
+    @abstractmethod
     def _on_closed(self, reason: str) -> None: ...
 
     def _end_handshake(self) -> None:
@@ -275,6 +280,8 @@ class Channel(ABC):
             at = end
             self._on_frame(frame)
         del unread[:at]
+        if unread and self.is_trusted:
+            self._on_part_of_frame()
         return self.flush()
 
     def on_frames(self, frames: list[Frame]) -> None:
