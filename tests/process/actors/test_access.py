@@ -59,7 +59,10 @@ async def is_closed_after(address, data, secret=None, proven=None):
                 frame(wire.Proof(b"", wire.digest(secret, b"c", proven or address, *nonces)))
             )
         writer.write(data)
-        return not await reader.read(1)
+        answer = await reader.read(1 << 10)
+        if answer == frame(wire.Reply(0, wire.Status.DONE)):  # for a frame that came in two reads
+            answer = await reader.read(1)
+        return not answer
     except ConnectionError:
         return True
     finally:
