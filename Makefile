@@ -1,7 +1,7 @@
 # `make up` runs a three-node cluster, `make test` tests it. Both first set up what they
-# need in .venv; when that is done, both start at once. Needed: Python 3.11 or newer with venv, pip.
+# need in .venv; when that is done, both start at once. Needed: Python 3.15 or newer with venv, pip.
 #
-#   PYTHON=python3.12    which Python to make .venv from (default: the quickest one here)
+#   PYTHON=python3.15    which Python to make .venv from (default: the quickest one here)
 #   COMPILE=no           compile nothing beside the first cluster
 #   ARGS='--nodes 5'     further arguments for `quorate up`
 #   TESTS='-k lock'      further arguments for pytest
@@ -18,7 +18,7 @@ QUICK := -o testpaths='tests/unit tests/consensus' \
 	--ignore tests/unit/property --ignore tests/unit/simulation
 
 .PHONY: help up docs docs-serve compiled wheel quick test test-long lint types unit process \
-	conformance newest-python applications browser kubernetes generated acceptance bench bench-peers \
+	conformance second-python applications browser kubernetes generated acceptance bench bench-peers \
 	promtool clean
 .DELETE_ON_ERROR:
 
@@ -39,7 +39,7 @@ help:
 	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests"
 	@echo "make browser       install Debian's Chromium and npm for the tests of the HTML pages"
 	@echo "make kubernetes    install Helm and the Kubernetes control plane for the tests of the chart"
-	@echo "make newest-python install quorate, compiled, on the newest Python, for the tests"
+	@echo "make second-python set up Python 3.14 for the tests of replicas on two Pythons"
 	@echo "make generated     write the blocking client, generated pages and manifests again"
 	@echo "make promtool      fetch what checks the alert rules (Debian, Ubuntu; 19 MB)"
 	@echo "make bench         quorate beside ZooKeeper, etcd and Redis on this machine, in ten minutes"
@@ -114,7 +114,7 @@ test: lint types
 	$(BIN)/pytest -q -n logical --tier short $(TESTS)
 
 test-long: $(VENV)/.conformance $(VENV)/.docs
-	@if command -v cc > /dev/null; then $(MAKE) --no-print-directory -j2 wheel newest-python; \
+	@if command -v cc > /dev/null; then $(MAKE) --no-print-directory wheel; \
 	else echo "no C compiler here: nodes run the sources, and the wheel is not tested" >&2; fi
 	$(BIN)/pytest -q -n auto --tier long $(TESTS)
 
@@ -140,8 +140,13 @@ process: $(VENV)/.conformance compiled
 conformance: $(VENV)/.conformance compiled
 	$(BIN)/pytest -q -n auto -m conformance $(TESTS)
 
-newest-python: $(VENV)/.run
-	@$(BIN)/python tools/newest_python.py
+# Replicas must agree while their nodes change Python. The sources also run on 3.14, for Pyodide.
+second-python: $(VENV)/second-python/.done
+
+$(VENV)/second-python/.done: pyproject.toml | $(VENV)/.run
+	python3.14 -m venv --clear --without-pip $(@D)
+	$(BIN)/python -m pip --python $(@D)/bin/python install --quiet --upgrade msgspec attrs
+	@touch $@
 
 # Only the one program out of Debian's package: installing that would start a service, and bring
 # fonts and scripts. Tests that need promtool are skipped where it is not.

@@ -20,6 +20,10 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
+# pip runs this file before it reads requires-python, and an old Python cannot parse the sources.
+if sys.version_info < (3, 15):
+    sys.exit(f"error: quorate needs Python 3.15 or newer, and this is {sys.version.split()[0]}")
+
 sys.path.insert(0, str(Path(__file__).parent / "src"))  # quorate is not installed yet
 
 from quorate.compiling import sources

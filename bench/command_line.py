@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import machine
 import page
@@ -20,8 +20,6 @@ import report
 from results import Results
 from run_load import scratch, warm_up
 from systems import ROOT, SYSTEMS, Quorate, System, installed
-
-T = TypeVar("T")
 
 IDLE_SECONDS_MAX = 60.0
 LINE_SECONDS = 15.0
@@ -186,7 +184,7 @@ def wait_until_idle(*, must: bool) -> float:
 # ---- clusters -----------------------------------------------------------------------------------
 
 
-def turns(each: Sequence[T], count: int) -> Iterator[tuple[int, T]]:
+def turns[T](each: Sequence[T], count: int) -> Iterator[tuple[int, T]]:
     """Each in every rotation, in alternating order to cancel out drift."""
     for rotation in range(1, count + 1):
         for one in each if rotation % 2 else reversed(each):

@@ -29,7 +29,7 @@ def writes(system: System) -> bool:
                 write()
             finally:
                 close()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             continue
         return True
     return False

@@ -54,7 +54,7 @@ class Writers:
                         self._answered()
                 finally:
                     close()
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 self._stop.wait(AGAIN_SECONDS)
 
     def _answered(self) -> None:

@@ -380,7 +380,7 @@ class Etcd(Installed):
             connection.request("POST", path, json.dumps(body))
             answer = connection.getresponse()
             page = json.loads(answer.read()) if answer.status == 200 else None
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             return None
         finally:
             connection.close()

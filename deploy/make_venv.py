@@ -18,8 +18,8 @@ import time
 from importlib.util import find_spec
 from pathlib import Path
 
-OLDEST = (3, 11)
-NAMES = ("python3", "python3.15", "python3.14", "python3.13", "python3.12", "python3.11")
+OLDEST = (3, 15)
+NAMES = ("python3", "python3.15")
 PLACES = ("/usr/local/bin", "/usr/bin")
 QUICKER = 1.1
 PAIRS = 12
@@ -27,8 +27,6 @@ PAIRS_MIN = 3
 PROBES = 10
 OPTIONS = ("--quiet", "--disable-pip-version-check", "--no-compile")
 SOURCES = ("-x", "/(simulation|checking)/", "src")  # of a node
-PIP_WITH_PYTHON = (22, 3)
-"""The first pip that installs into another environment than its own."""
 
 
 class Thing:
@@ -121,19 +119,14 @@ def choose(wanted):
     if no_venv:
         sys.exit(f"error: {no_venv} has no venv module; on Debian: apt install python3-venv")
     sys.exit(
-        f"error: quorate needs Python 3.11 or newer; {wanted or 'python3'} is missing or too old\n"
-        "       install one, or name it: make PYTHON=/path/to/python3.11"
+        f"error: quorate needs Python 3.15 or newer; {wanted or 'python3'} is missing or too old\n"
+        "       install one, or name it: make PYTHON=/path/to/python3.15"
     )
 
 
-def can_install_elsewhere(python):
-    """Whether this interpreter has a pip that installs into other environments."""
-    code = "import pip; print(pip.__version__)"
-    try:
-        version = subprocess.check_output([python, "-c", code], stderr=subprocess.DEVNULL)
-    except subprocess.CalledProcessError:
-        return False
-    return tuple(map(int, version.split(b".")[:2])) >= PIP_WITH_PYTHON
+def has_pip(python):
+    """Whether this interpreter has a pip, which can install into other environments too."""
+    return subprocess.call([python, "-c", "import pip"], stderr=subprocess.DEVNULL) == 0
 
 
 def make(directory, wanted):
@@ -143,7 +136,7 @@ def make(directory, wanted):
     """
     python, why = choose(wanted)
     print(f"making {directory} with {python}{why}", flush=True)
-    if can_install_elsewhere(python):
+    if has_pip(python):
         subprocess.check_call([python, "-m", "venv", "--without-pip", directory])
         return [python, "-m", "pip", "--python", f"{directory}/bin/python"], ["pip"]
     subprocess.check_call([python, "-m", "venv", directory])

@@ -40,7 +40,7 @@ def save(file: Path, table: Table, cursor: str | None) -> None:
     draft.replace(file)
 
 
-async def tables(client: quorate.Client, file: Path) -> AsyncGenerator[Table, None]:
+async def tables(client: quorate.Client, file: Path) -> AsyncGenerator[Table]:
     """Yield the saved table, and a new one after each transaction, for ``async for``."""
     table, cursor = load(file)
     if cursor is not None:  # so the router works at once, even if the cluster is down

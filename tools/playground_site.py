@@ -68,7 +68,7 @@ def pyodide_archive(cache: Path = CACHE) -> Path:
             subprocess.run(
                 command, cwd=place, check=True, stdout=subprocess.DEVNULL, timeout=_FETCH_SECONDS
             )
-        except (subprocess.CalledProcessError, subprocess.TimeoutExpired):
+        except subprocess.CalledProcessError, subprocess.TimeoutExpired:
             raise PyodideMissingError(f"npm cannot fetch Pyodide. {advice}") from None
         fetched = Path(place, archive.name)
         if (found := _hash(fetched)) != SHA256:

@@ -2,7 +2,7 @@
 #   docker build -f deploy/container/Dockerfile --build-arg COMMIT=$(git rev-parse HEAD) -t quorate .
 # One process, no shell needed, not root, everything durable in /data.
 
-FROM python:3.12-slim-bookworm AS build
+FROM python:3.15-slim AS build
 WORKDIR /src
 # Needed to compile the modules on the request path.
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev
@@ -16,7 +16,7 @@ RUN python -m venv /opt/quorate \
  && /opt/quorate/bin/pip install --no-cache-dir --no-compile '.[fast,dns]' \
  && /opt/quorate/bin/python -m compileall -q /opt/quorate/lib
 
-FROM python:3.12-slim-bookworm
+FROM python:3.15-slim
 RUN groupadd --system --gid 10001 quorate \
  && useradd --system --uid 10001 --gid quorate --home-dir /data --no-create-home quorate \
  && install --directory --owner quorate --group quorate --mode 0700 /data

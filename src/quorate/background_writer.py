@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import AnyStr, Final, Generic
+from typing import AnyStr, Final
 
 QUEUED_SIZE_MAX: Final = 8 << 20
 
 
-class BackgroundWriter(Generic[AnyStr]):
+class BackgroundWriter[AnyStr: (bytes, str)]:
     """A queue of at most ``pieces_max`` pieces, and the thread that passes them to ``write``."""
 
     def __init__(self, write: Callable[[list[AnyStr]], None], pieces_max: int) -> None:

@@ -173,7 +173,7 @@ def _suspend_guard(config: pytest.Config, stack: ExitStack) -> None:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
-) -> Generator[None, Any, None]:
+) -> Generator[None, Any]:
     """Let clients follow ``quorate_server``, also if the user defines it with a wider scope.
 
     A fixture that could reach the real cluster can clean up there, whichever test is its last.

@@ -191,7 +191,7 @@ def wait_for_the_next_server(patch: Patch) -> None:
     def has_moved(client: Any, stopped: Any) -> bool:
         try:
             port = client._connection._socket.getpeername()[1]
-        except (AttributeError, OSError):  # between two connections
+        except AttributeError, OSError:  # between two connections
             return False
         return port != stopped.client_port and client.connected
 

@@ -30,13 +30,12 @@ from itertools import islice
 from pathlib import Path
 
 from command_line import parser, positive
-from newest_python import differences, package_in
 
 from faults.production import books, hosts, procedures, usage
 from faults.production.incidents import Incidents
 from faults.production.site import TEAMS, Broken, Site
 from support import ROOT
-from support.installation import install_wheel
+from support.installation import differences, install_wheel, package_in
 from support.releases import release_environ
 
 FIRST_RELEASE = "d4f4c14a"

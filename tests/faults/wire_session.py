@@ -115,7 +115,7 @@ class WireSession:
             hello = (0, self.zxid, timeout_ms, self.identity, 16, self.password, False)
             self._socket.sendall(encode_buffer(HANDSHAKE.pack(*hello)))
             answer = self._frame()
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.leave()
             return False
         _, timeout_ms, identity, _, password = CONNECTED.unpack_from(answer, 4)
@@ -154,7 +154,7 @@ class WireSession:
         try:
             self._socket.sendall(encode_request(Xid.SET_WATCHES, OpCode.SET_WATCHES2, body))
             self._take_answer()  # behind the events that were missed
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.leave()
             return False
         return True
@@ -204,7 +204,7 @@ class WireSession:
                     self._report(f"answer {reply.xid} came where {first + k} was due")
                 self._note_zxid(reply, part.opcode)
                 answers.append(reply)
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.connect()
             raise Lost(answers) from None
         self._heard_from = sent_at
@@ -250,7 +250,7 @@ class WireSession:
                     self._ping()
                 if self._buffer or select.select([self._socket], [], [], min(left, 1.0))[0]:
                     self._take()
-            except (OSError, EOFError, ValueError):
+            except OSError, EOFError, ValueError:
                 self.connect()
 
     def _ping(self) -> None:

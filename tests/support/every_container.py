@@ -69,7 +69,7 @@ class Everything:
         for which, n in steps:
             try:
                 EDITS[which](self, n)
-            except (LookupError, ValueError, AttributeError, TypeError):
+            except LookupError, ValueError, AttributeError, TypeError:
                 continue
         if refuses:
             raise quorate.Refused

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any, Self
 
 import pytest
-from newest_python import differences, package_in
 from packaging.requirements import Requirement
 
 from quorate.compiling.build import manifest
@@ -19,6 +18,27 @@ from quorate.compiling.sources import MANIFEST
 from support.harness import PATIENCE, SOURCE, Cluster, Node, SteadyCluster, environment, wait_until
 
 _NO_CHECKOUT = {"PYTHONPATH": ""}
+
+
+def differences(package: Path, sources: Path = SOURCE / "quorate") -> list[str]:
+    """The files in which an installed package differs from the sources."""
+
+    def contents(top: Path) -> set[tuple[str, bytes]]:
+        files = (path for path in top.rglob("*") if path.is_file())
+        return {
+            (str(file.relative_to(top)), file.read_bytes())
+            for file in files
+            if "__pycache__" not in file.parts
+            and file.suffix != ".so"
+            and file.name not in ("made-of.txt", "commit.txt")  # added by the build
+        }
+
+    return sorted({name for name, _ in contents(package) ^ contents(sources)})
+
+
+def package_in(environment: Path) -> Path:
+    """Where quorate is in a virtual environment."""
+    return next(environment.glob("lib/python3.*/site-packages")) / "quorate"
 
 
 def install_wheel(wheel: Path, place: Path) -> None:
@@ -45,13 +65,13 @@ def _lend_requirements(needy: metadata.Distribution, site: Path, extras: tuple[s
             _lend_requirements(lent, site, ("", *required.extras))
 
 
-def check_is_current(place: Path, remedy: str) -> None:
+def check_is_current(place: Path) -> None:
     """Fail unless this environment has the checkout's sources, and modules compiled from them."""
     package = package_in(place)
     if changed := differences(package):
-        pytest.fail(f"{', '.join(changed[:3])} changed since the build: {remedy}", pytrace=False)
+        pytest.fail(f"{', '.join(changed[:3])} changed since the build: make wheel", pytrace=False)
     if (package / MANIFEST).read_text() != manifest(SOURCE / "quorate"):
-        pytest.fail(f"the modules were compiled from other sources: {remedy}", pytrace=False)
+        pytest.fail("the modules were compiled from other sources: make wheel", pytrace=False)
 
 
 class Installation:

@@ -22,5 +22,5 @@ def order(request, customer, product):
             Order.objects.get_or_create(id=order_id, product=product)
         handle = client.actor(customer, Customer, idempotency_key=order_id, timeout_ms=10_000)
         return JsonResponse({"spent": handle.call(Customer.charge, PRICE)})
-    except (quorate.TimedOut, quorate.OutcomeUnknown, quorate.HoldLost):
+    except quorate.TimedOut, quorate.OutcomeUnknown, quorate.HoldLost:
         return JsonResponse({"error": "try again with the same key"}, status=503)

@@ -12,8 +12,6 @@ from typing import (
     Final,
     Literal,
     NamedTuple,
-    ParamSpec,
-    TypeVar,
     TypeVarTuple,
     cast,
 )
@@ -45,8 +43,6 @@ from quorate.protocol.actor_records import Reminder
 if TYPE_CHECKING:
     from quorate.actors.instance import Kind
 
-P = ParamSpec("P")
-A = TypeVar("A")
 Ts = TypeVarTuple("Ts")
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -180,7 +176,7 @@ def this_call() -> ThisCall:
     return ThisCall(run.actor.key, run.job.public_id, run.fence, due, date)
 
 
-def actor(
+def actor[A](
     key: str, cls: type[A], *, timeout_ms: Duration = TIMEOUT_MS, delay_ms: Duration = 0
 ) -> A:
     """A handle of another actor. Calls that a command awaits are part of its transaction.
@@ -199,7 +195,7 @@ def actor(
     return cast("A", Handle(handles, key, cls, timeout_ms, delay_ms))
 
 
-def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs) -> None:
+def send[**P](method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs) -> None:
     """Send a message, which is saved with this command and runs later, to completion once.
 
     Args:
@@ -213,7 +209,7 @@ def send(method: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.k
         running.run.send(message_of(stub, args, kwargs, span))
 
 
-def remind(
+def remind[*Ts](
     method: Callable[[*Ts], Awaitable[object]],
     /,
     *args: *Ts,

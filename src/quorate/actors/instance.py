@@ -336,7 +336,7 @@ class Instance:
         self, running: Running, begin: Callable[[], Any]
     ) -> tuple[Any, BaseException | None]:
         """Run a method; return its result and its error, so ``sys.exit()`` cannot end the loop."""
-        loop = self._kind.loop  # Python 3.11 makes a system call to look it up
+        loop = self._kind.loop
         value, caught, run, running.task = None, None, running.run, current_task(loop)
         if run.yields_to_joined_call():
             return None, CancelledError()
@@ -345,7 +345,7 @@ class Instance:
         threads = ExecutorCalls(loop) if run.is_command else None
         try:
             value = await begin()
-        except (KeyboardInterrupt, GeneratorExit):
+        except KeyboardInterrupt, GeneratorExit:
             raise
         except BaseException as error:
             caught = error

@@ -8,10 +8,8 @@ certain, so the activation ends, and they keep an object that nobody saves.
 from __future__ import annotations
 
 import asyncio
-import gc
 from collections.abc import Callable
-from contextvars import Context
-from typing import Any, Final
+from typing import Final
 
 from quorate.client.actor_handles import RUNNING
 
@@ -38,7 +36,7 @@ class TaskCounter:
     def _count(self, result: asyncio.Future[dict[object, int]]) -> None:
         began_ms, counts = self._now_ms(), dict[object, int]()
         for task in asyncio.all_tasks():
-            running = _context_of(task).get(RUNNING)
+            running = task.get_context().get(RUNNING)
             counts[running] = counts.get(running, 0) + 1
         self._next, self._due_ms = None, began_ms + _INTERVAL_FACTOR * (self._now_ms() - began_ms)
         result.set_result(counts)
@@ -53,10 +51,3 @@ def is_awaited_by(method: object) -> bool:
         or str(getattr(each, "__module__", "")).startswith("asyncio.")
         for each in callbacks
     )
-
-
-def _context_of(task: Any) -> Context:
-    if hasattr(task, "get_context"):  # from Python 3.12
-        return task.get_context() or Context()
-    found = [*gc.get_referents(task), getattr(task, "_context", None)]
-    return next((each for each in found if isinstance(each, Context)), Context())

@@ -1,7 +1,4 @@
-"""Judges from its arguments and its bytecode whether background work can harm a later command.
-
-This reads no frame of another thread, which can crash Python 3.11.
-"""
+"""Judges from its arguments and its bytecode whether background work can harm a later command."""
 
 from __future__ import annotations
 

@@ -201,7 +201,7 @@ def _with_tuples(operation: Operation, source: str) -> Operation:
     """Replace lists by tuples; raises BadInput for any other value that cannot be hashed."""
     try:
         (values,) = {freeze((operation.key, operation.argument, operation.result))}
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise BadInput(
             source or "history",
             operation.line,

@@ -135,7 +135,7 @@ def memory_bytes() -> int:
 
     try:
         pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         used = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         return used if sys.platform == "darwin" else used * 1024
     return pages * resource.getpagesize()
@@ -297,7 +297,7 @@ def _show_one(checked: Checked) -> None:
 def _can_draw() -> bool:
     try:
         "├─┤".encode(sys.stdout.encoding or "ascii")
-    except (UnicodeEncodeError, LookupError):
+    except UnicodeEncodeError, LookupError:
         return False
     return True
 

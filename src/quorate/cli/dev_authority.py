@@ -52,7 +52,7 @@ class Pair:
         """Whether both files exist and the certificate is not about to expire."""
         try:
             found = x509.load_pem_x509_certificate(self.cert.read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return self.key.exists() and found.not_valid_after_utc > _now() + _RENEW_BEFORE
 

@@ -11,7 +11,7 @@ import ssl
 import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -34,7 +34,6 @@ from quorate.protocol.moves import Progress
 from quorate.protocol.reconciling import Loss
 from quorate.protocol.shards import RANGES
 
-_F = TypeVar("_F", bound=Callable[..., Any])
 _SHOW_TIMEOUT_MS = 3_000
 _LISTED_MAX = 20
 _LOSSES_SHOWN_SECONDS = 7 * 86_400
@@ -278,7 +277,7 @@ def _show(report: dict[str, Any]) -> None:
         click.echo("no transaction is open in the groups that serve")
 
 
-def _client_options(command: _F) -> _F:
+def _client_options[F: Callable[..., Any]](command: F) -> F:
     return servers_option(auth_option(tls_options(command)))
 
 

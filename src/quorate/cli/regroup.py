@@ -9,7 +9,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -39,8 +39,6 @@ from quorate.protocol.shards import RANGES, ROOT_GROUP
 
 SINGLE: Final = "this is a single cluster, which has no groups; `quorate up --groups 4` starts some"
 
-_T = TypeVar("_T")
-_F = TypeVar("_F", bound=Callable[..., Any])
 _NAME_SECOND: Final = (
     "also append its addresses to `groups` in the settings of group 1, so that group 1 waits for "
     "it if it ever starts empty (docs/operations/groups.md#from-one-cluster-to-groups)"
@@ -83,10 +81,10 @@ class _Meter:
             click.echo(line, err=True)
             self._shown, self._due = subject, time.monotonic() + _LINE_SECONDS
 
-    def run(self, work: Awaitable[_T], afterwards: str) -> _T:
+    def run[T](self, work: Awaitable[T], afterwards: str) -> T:
         """Do the work; ``afterwards`` says what Ctrl-C has left."""
 
-        async def main() -> _T:
+        async def main() -> T:
             try:
                 return await work
             finally:
@@ -140,7 +138,7 @@ _force_option = click.option(
 )
 
 
-def _move_options(command: _F) -> _F:
+def _move_options[F: Callable[..., Any]](command: F) -> F:
     command = servers_option(auth_option(tls_options(command)))
     return click.argument("path")(_force_option(json_option(command)))
 
@@ -211,7 +209,7 @@ def move(path: str, group: int, ranges: bytes, as_json: bool, **options: Any) ->
 # ---- the groups ----------------------------------------------------------------------------------
 
 
-def _secret_options(command: _F) -> _F:
+def _secret_options[F: Callable[..., Any]](command: F) -> F:
     secret = click.option(
         "--groups-secret-file",
         "--secret-file",
@@ -224,15 +222,15 @@ def _secret_options(command: _F) -> _F:
     return secret(json_option(servers_option(tls_options(command))))
 
 
-def _supervise(
+def _supervise[T](
     meter: _Meter,
-    work: Callable[[Context], Procedure[_T]],
+    work: Callable[[Context], Procedure[T]],
     servers: str,
     secret: str,
     tls: TlsFiles,
     at: str = "",
     **session: Any,
-) -> tuple[_T, Groups]:
+) -> tuple[T, Groups]:
     """Run a procedure with the identity of a supervisor.
 
     ``at`` names other nodes than ``servers``, whose URL still gives the certificates.
@@ -247,7 +245,7 @@ def _supervise(
         **session,
     )
 
-    async def run() -> tuple[_T, Groups]:
+    async def run() -> tuple[T, Groups]:
         engine = Engine(settings, tls.context() or hosts.tls())
         try:
             await engine.start()

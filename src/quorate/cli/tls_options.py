@@ -6,14 +6,12 @@ import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from quorate.cli.options import FILE
 from quorate.client.tls import tls_context
-
-_F = TypeVar("_F", bound=Callable[..., Any])
 
 
 @dataclass(slots=True)
@@ -38,9 +36,9 @@ class TlsFiles:
         return context
 
 
-def tls_options(
-    command: _F, callback: Callable[..., Any] | None = None, *, option: str = "--tls"
-) -> _F:
+def tls_options[F: Callable[..., Any]](
+    command: F, callback: Callable[..., Any] | None = None, *, option: str = "--tls"
+) -> F:
     """Add ``--tls-ca``, ``--tls-cert`` and ``--tls-key``, which the command gets as ``tls``.
 
     With a callback, the values go to it instead of the command. ``option`` is the flags' prefix.

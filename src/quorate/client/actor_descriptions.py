@@ -63,7 +63,7 @@ class Program:
             )
         try:
             tree = ast.parse(Path(getattr(_spec_of(old.module), "origin", "") or "").read_bytes())
-        except (OSError, SyntaxError, ValueError):
+        except OSError, SyntaxError, ValueError:
             return False
         classes = [each for each in tree.body if isinstance(each, ast.ClassDef)]
         return any(each.name == old.attribute and each.decorator_list for each in classes)
@@ -86,7 +86,7 @@ def _spec_of(module: str) -> ModuleSpec | None:
     first, *others = module.split(".")
     try:
         spec = find_spec(first)
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return None
     for name in others:
         folders = spec and spec.submodule_search_locations

@@ -12,7 +12,6 @@ from typing import (
     Any,
     Concatenate,
     Final,
-    Generic,
     NamedTuple,
     ParamSpec,
     Protocol,
@@ -43,7 +42,6 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 R = TypeVar("R")
-A = TypeVar("A")
 
 TIMEOUT_MS: Final = 30_000
 _SPAN_MS_MAX: Final = 1_000 * 365 * 86_400_000
@@ -278,7 +276,7 @@ class BlockingStub(Stub):
         return self.method.read(answer)
 
 
-class ActorHandle(Handle, Generic[A]):
+class ActorHandle[A](Handle):
     """A blocking proxy for an actor. ``handle.deposit(5)`` works too, but is not type-checked."""
 
     def _stub(self, method: Method) -> BlockingStub:
@@ -313,7 +311,7 @@ class ActorHandle(Handle, Generic[A]):
         return self._stub(vars(self)["_interface"].method_for(function))
 
 
-def blocking_handle(scope: Scope, key: str, cls: type[A], *options: Any) -> ActorHandle[A]:
+def blocking_handle[A](scope: Scope, key: str, cls: type[A], *options: Any) -> ActorHandle[A]:
     """Create an actor's proxy for the blocking client.
 
     If the actor has a method ``call`` or ``send``, that is used unless a function is passed first.

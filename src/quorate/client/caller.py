@@ -8,15 +8,12 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from quorate.client.executor_calls import ExecutorCalls
 from quorate.client.log import work_logger
 from quorate.client.recipes.hold import Hold
 from quorate.client.statements import Action
 from quorate.errors import UsageError
-
-T = TypeVar("T")
 
 CALLS_OVERLAP: bool = True
 """Whether one caller can have several calls in progress, as with ``asyncio.gather``."""
@@ -27,7 +24,7 @@ def current() -> object:
     return asyncio.current_task()
 
 
-def checked_work(result: Awaitable[T], name: str = "work") -> Awaitable[T]:
+def checked_work[T](result: Awaitable[T], name: str = "work") -> Awaitable[T]:
     """Return the result of a user's function; raise ``UsageError`` unless it is awaitable."""
     found: object = result
     if not inspect.isawaitable(found):

@@ -6,15 +6,13 @@ import codecs
 import inspect
 import json
 from collections.abc import Callable
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from quorate.client.errors import shown_path
 from quorate.client.log import work_logger
 from quorate.client.values import Znode
 from quorate.errors import UsageError
 from quorate.late_imports import late_import
-
-T = TypeVar("T")
 
 _ENCODINGS: Final = (
     "utf-8-sig",
@@ -26,7 +24,7 @@ REASON_MAX: Final = 500
 """How much of a decoder's error is logged, as it may quote the whole value; in characters."""
 
 
-class Reading(NamedTuple, Generic[T]):
+class Reading[T](NamedTuple):
     """The last valid value, its bytes (None for the default), and the latest write's zxid."""
 
     value: T
@@ -34,7 +32,7 @@ class Reading(NamedTuple, Generic[T]):
     zxid: int | None = None
 
 
-class Decoding(Generic[T]):
+class Decoding[T]:
     """How one setting is decoded. ``Client.follow`` documents the arguments."""
 
     def __init__(

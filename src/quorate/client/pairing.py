@@ -41,12 +41,10 @@ from contextvars import ContextVar
 from functools import partial
 from operator import attrgetter
 from types import FrameType
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from quorate.client.core.contender import ContenderCore
 from quorate.client.statements import Statement
-
-T = TypeVar("T")
 
 JOB_CONTENDER: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run", default=None)
 """While a job's function runs: the contender that holds the job's lock. Otherwise None."""
@@ -62,7 +60,7 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=lambda: _MUTEX.__setitem__(0, threading.RLock()))
 
 
-class _Block(Generic[T]):
+class _Block[T]:
     """One execution of a ``with`` statement that was entered and has not exited yet.
 
     Attributes:
@@ -91,7 +89,7 @@ class _Block(Generic[T]):
         self.stays_in_thread = not is_movable
 
 
-class Exit(NamedTuple, Generic[T]):
+class Exit[T](NamedTuple):
     """The result of matching one ``__exit__`` call with the open blocks.
 
     Attributes:
@@ -105,7 +103,7 @@ class Exit(NamedTuple, Generic[T]):
     blocks: list[_Block[T]]
 
 
-class Pairing(Generic[T]):
+class Pairing[T]:
     """The open ``with`` blocks of one context manager, each with a value such as its hold.
 
     Thread-safe. In every method, ``caller`` identifies the current task or thread.

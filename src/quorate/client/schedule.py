@@ -105,7 +105,7 @@ class Cron(Schedule):
         def is_valid(fields: str) -> bool:
             try:
                 CronSim(fields, _EPOCH)
-            except (CronSimError, ValueError):
+            except CronSimError, ValueError:
                 return False
             return True
 
@@ -218,7 +218,7 @@ def _zone(zone: str | ZoneInfo) -> tzinfo:
     try:
         with late_import():  # of tzdata
             return ZoneInfo(zone)
-    except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
+    except ZoneInfoNotFoundError, ValueError, TypeError, OSError:
         raise UsageError(
             f'unknown time zone {zone!r}; give a name such as "Europe/Berlin", '
             "and install tzdata on a system without zones"

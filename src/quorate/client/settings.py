@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorate.client.address import Duration, encode_user, milliseconds
 from quorate.client.core.effects import SessionSettings
@@ -20,8 +20,6 @@ from quorate.client.stand_ins import Follower, Following, unmasked
 from quorate.client.tls import tls_context
 from quorate.client.values import Sasl
 from quorate.errors import UsageError
-
-E = TypeVar("E", bound=Following)
 
 SERVERS_VARIABLE: Final = "QUORATE_SERVERS"
 AUTH_VARIABLE: Final = "QUORATE_AUTH"
@@ -34,7 +32,7 @@ SESSION_TIMEOUT_MS: Final = 10_000
 REQUEST_TIMEOUT_MS: Final = 30_000
 
 
-def new_engine(
+def new_engine[E: Following](
     make: Callable[[SessionSettings, ssl.SSLContext | None], E],
     hosts: str | Iterable[str] | None,
     **arguments: Any,

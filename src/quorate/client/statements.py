@@ -32,19 +32,15 @@ from contextvars import ContextVar
 from functools import partial
 from itertools import chain
 from opcode import opmap
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, TypeAlias, cast
 from weakref import ref
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 Action: TypeAlias = Callable[[], None]
 """Must be implemented in C, as a ``partial`` of ``deque.append`` is."""
 
 NOTHING: Final[Action] = type(None)
 
-_LOOKUPS: Final = frozenset(
-    opmap[name] for name in ("BEFORE_WITH", "BEFORE_ASYNC_WITH", "LOAD_SPECIAL") if name in opmap
-)
+_LOOKUP: Final = opmap["LOAD_SPECIAL"]
 _ENTERING: Final[ContextVar[tuple[Statement, ...]]] = ContextVar("quorate_entering", default=())
 """More than one only if a signal handler has interrupted a statement before its ``__enter__``."""
 
@@ -97,7 +93,7 @@ def entering(manager: object) -> Statement:
     return Statement()
 
 
-def watched_exit(method: F) -> F:
+def watched_exit[F: Callable[..., Any]](method: F) -> F:
     """Decorate the ``__exit__`` or ``__aexit__`` of a class that uses ``entering``."""
     return cast("F", _WatchedExit(method))
 
@@ -109,7 +105,7 @@ class _WatchedExit:
 
     def __get__(self, manager: object, owner: type | None = None) -> object:
         method, frame = self._method.__get__(manager, owner), sys._getframe().f_back  # noqa: SLF001
-        if manager is None or frame is None or frame.f_code.co_code[frame.f_lasti] not in _LOOKUPS:
+        if manager is None or frame is None or frame.f_code.co_code[frame.f_lasti] != _LOOKUP:
             return method
         statement = Statement()
         exit_object = partial(self._call, statement, method)

@@ -22,14 +22,12 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache, lru_cache, wraps
 from itertools import pairwise
 from traceback import walk_tb
-from typing import Any, Final, Literal, ParamSpec, Self, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Self, TypeAlias
 
 from quorate.client.environment import Environment
 from quorate.client.log import warn
 from quorate.late_imports import late_import
 
-P = ParamSpec("P")
-T = TypeVar("T")
 Kind: TypeAlias = Literal["INTERNAL", "CLIENT", "SERVER", "PRODUCER", "CONSUMER"]
 
 ROOT: Final = b""
@@ -43,7 +41,7 @@ _FIELD: Final = re.compile(rb"([!-9;-~]+):([ -~]*)")
 _REPORTED: Final[set[type]] = set()
 
 
-def _guarded(function: Callable[P, T]) -> Callable[P, T | None]:
+def _guarded[**P, T](function: Callable[P, T]) -> Callable[P, T | None]:
     """Decorate a function that calls OpenTelemetry, so that it returns None if that fails."""
 
     @wraps(function)

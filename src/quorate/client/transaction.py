@@ -9,7 +9,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from quorate.client.address import Duration, encode_path, from_timedelta
 from quorate.client.caller import CALLS_OVERLAP, checked_work
@@ -33,12 +33,11 @@ from quorate.errors import QuorateError, UsageError
 from quorate.protocol.zookeeper import ErrorCode
 
 T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 _OVER: Final = "this Transaction is over; use it only within its function or block"
 
 
-class Result(Generic[T_co]):
+class Result[T_co]:
     """The result of one part of a transaction, available after the commit."""
 
     _value: T_co
@@ -317,7 +316,7 @@ class _Run(Transaction):
         return value
 
 
-async def transact(
+async def transact[T](
     engine: Engine,
     root: str,
     function: Callable[[Transaction], Awaitable[T]],

@@ -144,7 +144,7 @@ class AclEntry(NamedTuple):
             digest = hashlib.new(
                 name, f"{user}:{password}".encode(), usedforsecurity=False
             ).digest()
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise UsageError(f"{algorithm!r} is not a digest algorithm such as sha256") from None
         return cls(permissions, "digest", f"{user}:{b64encode(digest).decode()}")
 

@@ -11,14 +11,13 @@ name, so that no change is carried out in part.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from quorate.cluster.addresses import parse_address
 from quorate.consensus.configuration import MEMBERS_MAX
 from quorate.consensus.member_change import Change, MemberRole, NewMember
 from quorate.errors import SettingsError
 
-_T = TypeVar("_T")
 _LISTS = ("add", "remove", "promote", "demote")
 _TABLES = ("priorities", "addresses")
 _MEMBER_KEYS = {"node_id", "address", "role", "priority"}
@@ -54,16 +53,16 @@ def change_as_json(change: Change) -> dict[str, Any]:
     return found
 
 
-def _each(found: dict[str, Any], key: str, parse: Callable[[Any], _T]) -> tuple[_T, ...]:
+def _each[T](found: dict[str, Any], key: str, parse: Callable[[Any], T]) -> tuple[T, ...]:
     items = found.get(key, [])
     if not isinstance(items, list) or len(items) > MEMBERS_MAX:
         raise SettingsError(f"{key!r} is not a list of members")
     return tuple(_named(key, parse, item) for item in items)
 
 
-def _pairs(
-    found: dict[str, Any], key: str, parse: Callable[[Any], _T]
-) -> tuple[tuple[int, _T], ...]:
+def _pairs[T](
+    found: dict[str, Any], key: str, parse: Callable[[Any], T]
+) -> tuple[tuple[int, T], ...]:
     table = found.get(key, {})
     if not isinstance(table, dict) or len(table) > MEMBERS_MAX:
         raise SettingsError(f"{key!r} is not a table by node id")
@@ -72,7 +71,7 @@ def _pairs(
     )
 
 
-def _named(key: str, parse: Callable[[Any], _T], item: Any) -> _T:
+def _named[T](key: str, parse: Callable[[Any], T], item: Any) -> T:
     try:
         return parse(item)
     except SettingsError as error:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
 from contextlib import suppress
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from quorate.cluster.addresses import Address, AddressBook, Source, parse_address
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
@@ -48,10 +48,7 @@ class Incoming(Protocol):
         """Whether the peer's certificate names only hosts, so that its addresses identify it."""
 
 
-L = TypeVar("L", bound=Link)
-
-
-class LinkTable(Generic[L]):
+class LinkTable[L: Link]:
     """Opens and closes the links of one process.
 
     Args:

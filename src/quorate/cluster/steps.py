@@ -24,11 +24,11 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 from quorate.events import Event
 from quorate.protocol.peer import Hello
 
-_T = TypeVar("_T")
+T = TypeVar("T")
 
 Message: TypeAlias = dict[str, Any]
 """A request or an answer on the peer port: a JSON object."""
-Task: TypeAlias = Generator["Step", Any, _T]
+Task: TypeAlias = Generator["Step", Any, T]
 Handler: TypeAlias = Callable[[Message], Task[Message]]
 """Answers a request."""
 
@@ -177,9 +177,9 @@ def poll(condition: Callable[[], bool], timeout_seconds: float) -> Task[bool]:
     return True
 
 
-def gather(tasks: Iterable[Task[_T]]) -> Task[list[_T]]:
+def gather[T](tasks: Iterable[Task[T]]) -> Task[list[T]]:
     """Run tasks side by side; return their results in order. They must handle their own errors."""
-    results: list[_T] = yield Gather(list(tasks))
+    results: list[T] = yield Gather(list(tasks))
     return results
 
 
@@ -188,25 +188,25 @@ def spawn(task: Task[None]) -> Task[None]:
     yield Spawn(task)
 
 
-def listening(
+def listening[T](
     own: Hello,
     answer: Handler,
     refusal: str,
-    task: Task[_T],
+    task: Task[T],
     dialled: Callable[[Hello], None] = lambda _: None,
-) -> Task[_T]:
+) -> Task[T]:
     """Run a task while answering requests; see ``Listen``.
 
     Raises:
         OSError: the peer address cannot be bound.
     """
-    result: _T = yield Listen(own, answer, refusal, dialled, task)
+    result: T = yield Listen(own, answer, refusal, dialled, task)
     return result
 
 
-def in_thread(work: Callable[[], _T]) -> Task[_T]:
+def in_thread[T](work: Callable[[], T]) -> Task[T]:
     """Call a function that waits for the disk, without blocking the node."""
-    result: _T = yield InThread(work)
+    result: T = yield InThread(work)
     return result
 
 
@@ -227,7 +227,7 @@ def log(event: Event, **fields: Any) -> Task[None]:
     yield Log(event, fields)
 
 
-def at_once(result: _T) -> Task[_T]:
+def at_once[T](result: T) -> Task[T]:
     """A task without steps, for a handler that need not wait."""
     yield from ()
     return result

@@ -33,7 +33,7 @@ from quorate.compiling.sources import (
     describe_source,
 )
 
-TOOLS = ("mypy>=2", "setuptools>=70")
+TOOLS = ("mypy>=2", "setuptools>=84")
 RESULT_NAME = "result"
 
 OPTIMISATION = "2"

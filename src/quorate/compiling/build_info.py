@@ -65,7 +65,7 @@ def _follow(git: Path, reference: str) -> str:
 def _read(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8").strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

@@ -33,7 +33,7 @@ def _holds_other_znode(tree: Tree, path: bytes) -> bool:
     """Whether something other than an object is there; only to explain a mistake."""
     try:
         return not isinstance(tree.state.znodes.get(path), ObjectZnode | None)
-    except (AssertionError, IndexError, struct.error):  # the node's thread is moving a page
+    except AssertionError, IndexError, struct.error:  # the node's thread is moving a page
         return False
 
 

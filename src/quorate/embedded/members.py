@@ -143,7 +143,7 @@ class MemberStart:
         self._settings, self._timeout_ms = settings, timeout_ms
         self._client_options = {"hosts": f"member-{settings.node_id}", **client_options}
 
-    def _start(self, thread: NodeThread) -> Generator[float, None, None]:
+    def _start(self, thread: NodeThread) -> Generator[float]:
         """Start the node; yield times to sleep until it is ready."""
         started = time.monotonic()
         thread.start()

@@ -15,12 +15,10 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass, field, is_dataclass
 from enum import StrEnum
-from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, get_args, get_origin, get_type_hints
 
 from quorate.errors import RemoteProtocolError
 from quorate.replication.health import FAILING
-
-_T = TypeVar("_T")
 
 TOP: Final = "/zookeeper/machines"
 PLAN: Final = f"{TOP}/plan"
@@ -231,14 +229,14 @@ def encode(record: Any) -> bytes:
     return json.dumps(asdict(record), separators=(",", ":")).encode()
 
 
-def decode(kind: type[_T], data: bytes) -> _T:
+def decode[T](kind: type[T], data: bytes) -> T:
     """The inverse of ``encode``. Fields of later releases are ignored.
 
     Raises:
         RemoteProtocolError: it is malformed.
     """
     try:
-        record: _T = _build(kind, json.loads(data))
+        record: T = _build(kind, json.loads(data))
     except (ValueError, TypeError, AttributeError, RecursionError) as error:
         raise RemoteProtocolError(f"a malformed record ({kind.__name__}): {error}") from None
     return record

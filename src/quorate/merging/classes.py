@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, get_type_hints
 
 from quorate.errors import InvalidClass, UsageError
 from quorate.merging.lattices import Lattice, Shape, shape_of
-
-T = TypeVar("T")
 
 
 def shapes_of(cls: Any) -> dict[str, Shape]:
@@ -34,7 +32,7 @@ def _shapes_of(cls: Any) -> dict[str, Shape]:
     return {f.name: shape_of(hints[f.name], f"{cls.__name__}.{f.name}") for f in fields(cls)}
 
 
-def instance_of(cls: type[T], lattices: dict[str, Any]) -> T:
+def instance_of[T](cls: type[T], lattices: dict[str, Any]) -> T:
     """An instance with these fields. ``__post_init__`` would repeat its updates in every copy."""
     made = object.__new__(cls)
     for name, lattice in lattices.items():
@@ -42,7 +40,7 @@ def instance_of(cls: type[T], lattices: dict[str, Any]) -> T:
     return made
 
 
-def merge(first: T, second: T) -> T:
+def merge[T](first: T, second: T) -> T:
     """A new value with all that is in either: two lattices of one kind, or two of one class.
 
     The order of merges does not matter, nor how often a value takes part.
@@ -62,7 +60,7 @@ def merge(first: T, second: T) -> T:
     return result
 
 
-def sealed(state: T) -> T:
+def sealed[T](state: T) -> T:
     """Return a result of ``seal()``, of which any question may be asked; raise for other states.
 
     ``quorate calm`` takes the call for coordination.

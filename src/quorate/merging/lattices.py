@@ -23,7 +23,6 @@ from typing import (
     Any,
     ClassVar,
     Final,
-    Generic,
     NamedTuple,
     NoReturn,
     Self,
@@ -246,7 +245,7 @@ class Flag(Leaf):
         return bool(row)
 
 
-class _Extreme(Leaf, Generic[T]):
+class _Extreme[T](Leaf):
     _reaches: ClassVar[Any]
     _offered: Any = None  # the best of the fresh offers
 
@@ -366,7 +365,7 @@ class Count(Leaf):
                 self._update(self._value + more, b"")
 
 
-class Versioned(Leaf, Generic[T]):
+class Versioned[T](Leaf):
     """A register that keeps concurrent writes side by side, as Dynamo does.
 
     Its value is a vector clock: by writer, the number of its last write, whether that is replaced,
@@ -413,7 +412,7 @@ class Versioned(Leaf, Generic[T]):
         }
 
 
-class _Keyed(Lattice, Generic[K, V]):
+class _Keyed[K, V: Lattice](Lattice):
     def _set_up(self, shape: Shape, store: Store | None, path: bytes) -> None:
         super()._set_up(shape, store, path)
         self._items: dict[K, V] = {}

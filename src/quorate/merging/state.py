@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, Final, Generic, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from quorate.errors import InvalidClass, QuorateError, UsageError
 from quorate.merging.classes import instance_of, merge, shapes_of
@@ -16,8 +16,6 @@ from quorate.merging.store import Sealed, Store
 from quorate.merging.translation import Translation
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging_rows import Rows
-
-T = TypeVar("T")
 
 FORKED: Final = (
     "this merging value belongs to the parent process; ask the replica for its `state` after the "
@@ -32,7 +30,7 @@ class _Inherited(Flag):
     __getitem__ = __contains__ = __getattribute__
 
 
-class State(Generic[T]):
+class State[T]:
     """The program uses ``value`` in any thread; one thread calls the methods.
 
     Attributes:
@@ -151,7 +149,7 @@ class State(Generic[T]):
         return lattice
 
 
-def copy_of(cls: type[T], path: str, stored: Rows) -> T:
+def copy_of[T](cls: type[T], path: str, stored: Rows) -> T:
     """An instance with these rows."""
     state = State(cls, path)
     state.adopt_names(stored)

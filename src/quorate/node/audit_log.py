@@ -216,6 +216,6 @@ def _last_zxid(path: Path, cluster: str) -> int:
             line = json.loads(text)
             if line["cluster"] == cluster:
                 return int(line["zxid"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             continue
     return -1

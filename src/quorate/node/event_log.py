@@ -116,7 +116,7 @@ class EventHandler(RateLimit, logging.Handler):
             try:
                 self._stream.write(line)
                 self._stream.flush()
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self.bound.suppressed += 1  # the reader is gone
 
 

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
-
-_T = TypeVar("_T")
+from typing import Any
 
 
-def run_loop(work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+def run_loop[T](work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run on uvloop where it is installed, else on asyncio."""
     factory = None
     with contextlib.suppress(ImportError):

@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.addresses import Address, cluster_text
 from quorate.cluster.steps import Task
@@ -56,7 +56,6 @@ if TYPE_CHECKING:
     from quorate.node.classes.runners import Keeper
     from quorate.node.node import Node
 
-_T = TypeVar("_T")
 _TICKET_RETRY_SECONDS = 3.0
 _HEAR_SECONDS = 5.0
 
@@ -297,9 +296,9 @@ async def _keep_hearing(settings: NodeSettings, node: Node) -> None:
                 await _hear_other_groups(settings, node)
 
 
-def _work(
-    task: Task[_T], security: Security, listen: Address | None = None
-) -> Callable[[], Coroutine[Any, Any, _T]]:
+def _work[T](
+    task: Task[T], security: Security, listen: Address | None = None
+) -> Callable[[], Coroutine[Any, Any, T]]:
     """A task of ``cluster/`` as a coroutine function."""
     from quorate.node.runner import Runner  # noqa: PLC0415 - after logging works
 
@@ -310,12 +309,12 @@ def _texts(addresses: Mapping[int, Address]) -> dict[int, str]:
     return {node: str(address) for node, address in addresses.items()}
 
 
-async def _waiting(
-    work: Callable[[], Coroutine[Any, Any, _T]],
+async def _waiting[T](
+    work: Callable[[], Coroutine[Any, Any, T]],
     owner: Owner,
     settings: NodeSettings,
     security: Security,
-) -> _T:
+) -> T:
     """Like ``_unless_stopped``, while answering probes and reporting to the service manager."""
     from quorate.node.admin.early_pages import early_pages  # noqa: PLC0415 - first start only
 
@@ -328,7 +327,7 @@ class _Stopped(Exception):
     """The node was told to stop while it waited for others."""
 
 
-async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], owner: Owner) -> _T:
+async def _unless_stopped[T](work: Callable[[], Coroutine[Any, Any, T]], owner: Owner) -> T:
     """Run a start-up step that may wait for peers; cancel it if the node is told to stop.
 
     Raises:

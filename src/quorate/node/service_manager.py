@@ -11,11 +11,10 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Coroutine, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 _STATUS_CHARACTERS_MAX = 500
 _PATIENCE_SECONDS = 5.0
-_T = TypeVar("_T")
 
 
 class ServiceManager:
@@ -72,11 +71,11 @@ class ServiceManager:
             return  # the manager is busy or gone; it will miss the next report too, and act
 
 
-async def report_while_waiting(
-    work: Coroutine[Any, Any, _T],
+async def report_while_waiting[T](
+    work: Coroutine[Any, Any, T],
     manager: ServiceManager,
     patience_seconds: float = _PATIENCE_SECONDS,
-) -> _T:
+) -> T:
     """Run a start-up step that needs peers; report ready if it takes long.
 
     The founders of a cluster wait for each other. If their units did too, an operator who starts

@@ -9,7 +9,6 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, cast, 
 from quorate.errors import InvalidClass
 
 P = ParamSpec("P")
-R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 S = TypeVar("S")
 S_co = TypeVar("S_co", covariant=True)
@@ -51,12 +50,12 @@ class Declared(Protocol[S_co, P, R_co]):  # type: ignore[misc]
     def __get__(self, it: object, owner: Any, /) -> Callable[P, R_co]: ...
 
 
-def command(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
+def command[S, **P, R](method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
     """Declare a method that changes an object or an actor."""
     return cast("Declared[S, P, R]", _mark(method, is_query=False))
 
 
-def query(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
+def query[S, **P, R](method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
     """Declare a method that only reads. It needs no log entry."""
     return cast("Declared[S, P, R]", _mark(method, is_query=True))
 

@@ -223,7 +223,7 @@ class Instance:
                 return current.data()
             if self._plain_data is None:
                 self._plain_data = self.active.layout().to_plain(self.live_object())
-        except (Unusable, ClassMissing):
+        except Unusable, ClassMissing:
             return plain(self.base())
         return self._plain_data
 

@@ -136,7 +136,7 @@ def _imports(name: str, text: bytes, *, is_package: bool) -> frozenset[str]:
     """Every name in the import statements of a file that may be a module."""
     try:
         nodes = list(ast.walk(ast.parse(text)))
-    except (SyntaxError, ValueError):  # importing it fails, here as in a kept copy
+    except SyntaxError, ValueError:  # importing it fails, here as in a kept copy
         return frozenset()
     names: set[str] = set()
     for node in nodes:

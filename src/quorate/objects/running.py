@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import Context
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from quorate.errors import NotYet
 from quorate.objects.context import HERE
-
-T = TypeVar("T")
 
 CLOCK_RETRY_MS: Final = 1_000
 """The retry interval of a waiting command that has read the clock but gave no ``retry_ms``."""
@@ -40,7 +38,7 @@ class History(NamedTuple):
     saved_at: int = 0
 
 
-def within(call: bytes, meter: Any, function: Callable[..., T], *arguments: Any) -> T:
+def within[T](call: bytes, meter: Any, function: Callable[..., T], *arguments: Any) -> T:
     """Call ``function`` with the time and seed of ``call``, a meter, and empty contextvars."""
     here = HERE.__dict__  # one thread-local lookup instead of one per attribute
     here["call"], here["meter"] = call, meter

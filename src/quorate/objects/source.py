@@ -37,7 +37,7 @@ class Unit:
             lines, first = _lines_of(thing)
             self.file = inspect.getfile(thing)
             self.namespace = vars(sys.modules[thing.__module__])
-        except (OSError, TypeError, KeyError):
+        except OSError, TypeError, KeyError:
             raise InvalidClass(
                 f"the source of {thing.__name__} cannot be read, so it cannot be checked; "
                 "define it in a .py file"
@@ -167,7 +167,7 @@ def _is_followed(found: Any, module: str) -> bool:
     if isinstance(found, type) and not dataclasses.is_dataclass(found):
         try:
             _lines_of(found)
-        except (OSError, TypeError):  # made by a function, such as namedtuple
+        except OSError, TypeError:  # made by a function, such as namedtuple
             return False
         return not issubclass(found, Exception) or any(
             map(inspect.isfunction, vars(found).values())

@@ -78,7 +78,7 @@ class StoredInstance(Instance):
             present, base, changes = parsed(body, "")
             if {type(present), type(base), *map(type, changes)} != {bytes}:
                 raise ValueError
-        except (Unfit, TypeError, ValueError):
+        except Unfit, TypeError, ValueError:
             raise RemoteProtocolError("the record of an object is malformed") from None
         return History(None, base or present, list(changes), shape, version, present, len(changes))
 

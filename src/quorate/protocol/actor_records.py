@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Struct, msgpack
-
-T = TypeVar("T")
 
 STATE_BYTES_MAX: Final = 512 << 10
 ASKED_BYTES_MAX: Final = 512 << 10
@@ -121,11 +119,11 @@ class Trial(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True)
     fingerprint: bytes = b""
 
 
-def decode(data: bytes, kind: type[T]) -> T | None:
+def decode[T](data: bytes, kind: type[T]) -> T | None:
     """None if somebody else, or a later release, has written the data."""
     try:
         return msgpack.decode(data, type=kind)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
 
 

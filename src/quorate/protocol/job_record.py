@@ -231,7 +231,7 @@ def decode(data: bytes) -> JobRecord | None:
             tuple(map(_entry, fields.get("history", [])[: RECENT_RUNS + OLDER_FAILURES])),
             fields.get("is_command") is True,
         )
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return None
 
 

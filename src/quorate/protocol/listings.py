@@ -10,9 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import NamedTuple, Protocol, TypeVar
-
-_Row = TypeVar("_Row")
+from typing import NamedTuple, Protocol
 
 PATH_CHARACTERS_MAX = 1_000
 """A longer path is truncated, with an ellipsis."""
@@ -81,7 +79,7 @@ class Listings(Protocol):
         """The last applied zxid and the digest at it; None while the digest is being rebuilt."""
 
 
-def first(rows: Iterable[_Row], count_max: int) -> tuple[list[_Row], bool]:
+def first[Row](rows: Iterable[Row], count_max: int) -> tuple[list[Row], bool]:
     """The first rows, and whether there are more."""
     remaining = iter(rows)
     found = list(islice(remaining, count_max))

@@ -165,7 +165,7 @@ class Hello(NamedTuple):
             (began_with,) = _FINGERPRINT.unpack(fields.get(_BEGAN_WITH, bytes(_FINGERPRINT.size)))
             (meant,) = _NODE.unpack(fields.get(_MEANT, bytes(_NODE.size)))
             engine = fields.get(_ENGINE, b"").decode() or _IMPLIED_ENGINE
-        except (struct.error, KeyError, UnicodeDecodeError):
+        except struct.error, KeyError, UnicodeDecodeError:
             raise RemoteProtocolError("a hello with damaged fields") from None
         longest = max(len(address), len(clients), len(more))
         if node_id < 1 or version_min > version or longest > _ADDRESS_BYTES_MAX:

@@ -148,7 +148,7 @@ class Playback:
                 for observer in self.observers:
                     observer.after(server, step, result)
             outcome.digest = f"{server.replica.digest():016x}"
-        except (BadInput, OSError, BdbQuit):
+        except BadInput, OSError, BdbQuit:
             raise
         except Exception as error:  # the node's own bug, or a difference: both are results
             outcome.failure, outcome.failed_step = error, self.steps[node]

@@ -245,6 +245,6 @@ def _header(file: Path, text: bytes) -> Header:
             map(isinstance, header, get_type_hints(Header).values())
         ):
             return header
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         pass  # reported below
     raise BadInput(str(file), 0, "unknown format; replay it with the release that recorded it")

@@ -215,7 +215,7 @@ class LogState:
                 _, offset_ms = _DATE_NOTE.unpack(note)
                 self._correct(offset_ms)
                 return
-        except (struct_error, UnicodeDecodeError):
+        except struct_error, UnicodeDecodeError:
             pass
         raise InvariantBroken(f"unknown note in the log: {note.hex()}")
 

@@ -107,7 +107,7 @@ def decode_report(body: bytes) -> Report:
     """
     try:
         return _read(json.loads(body.translate(_INVERTED)))
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         raise RemoteProtocolError("a malformed report") from None
 
 

@@ -46,7 +46,7 @@ def describe_batch(payload: bytes, *, shows_paths: bool = True, name: Namer | No
     """The first operations of a batch, or its size if it is not the client service's."""
     try:
         return "; ".join(islice(_operations(payload, shows_paths, name), OPERATIONS_MAX))
-    except (RemoteProtocolError, struct.error):
+    except RemoteProtocolError, struct.error:
         return f"{len(payload)} B"
 
 

@@ -142,7 +142,7 @@ class Authenticator:
             if request.scheme != "digest" or len(request.auth) > _CREDENTIALS_BYTES_MAX:
                 return ()
             return self._admit(credentials, _digest_identities(request.auth, self._settings))
-        except (RemoteProtocolError, UnicodeDecodeError):
+        except RemoteProtocolError, UnicodeDecodeError:
             return ()
 
     def confirm(self, credentials: Credentials, frame: bytes) -> bytes:

@@ -276,7 +276,7 @@ def read_run(payload: bytes, position: int) -> tuple[Run, int]:
         raise RemoteProtocolError(f"a run of unknown kind {payload[position]} in a batch")
     try:
         run, end = reader(payload, position)
-    except (struct.error, UnicodeDecodeError):
+    except struct.error, UnicodeDecodeError:
         raise RemoteProtocolError("a batch with a damaged run") from None
     if end > len(payload):
         raise RemoteProtocolError("a batch ends in the middle of a run")

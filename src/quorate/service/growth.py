@@ -119,7 +119,7 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
             growth.count(STAGED_FACTOR * len(reader.string()))
         else:
             _count_parts(growth, state, session, _read_parts(reader, opcode, state.work))
-    except (struct_error, RemoteProtocolError):
+    except struct_error, RemoteProtocolError:
         return Growth()  # apply reports the error
     return growth
 

@@ -70,7 +70,7 @@ def needs_of(state: State, session: Session, runs: list[bytes]) -> Iterator[Need
                         yield need
                 elif opcode in (_SET_DATA, _MULTI):
                     yield from _sets(state, session, opcode, Reader(run, body_at, stop))
-            except (Refused, RemoteProtocolError):
+            except Refused, RemoteProtocolError:
                 return
 
 

@@ -100,7 +100,7 @@ def _meets_lock(group: Group, frame: bytes, work: Work) -> bool:
             paths = [(part.path, isinstance(part, (Create, Delete))) for part in parts]
         else:
             paths = [(reader.string(), opcode != OpCode.SET_DATA)]
-    except (struct_error, RemoteProtocolError):
+    except struct_error, RemoteProtocolError:
         return False  # apply reports the error
     return any(
         group.is_pinned(path) if needs_parent else group.is_locked(path)

@@ -39,6 +39,6 @@ def creates_long_path(frame: bytes, path_bytes_max: int, work: Work) -> bool:
         if opcode not in WITH_PARTS:
             return False
         parts = read_parts(Reader(frame, body_at), opcode, work)
-    except (struct_error, RemoteProtocolError):
+    except struct_error, RemoteProtocolError:
         return False  # apply reports the error
     return any(isinstance(part, Create) and len(part.path) > path_bytes_max for part in parts)

@@ -157,5 +157,5 @@ def _read_request(token: int, frame: bytes) -> ReconfigRequest:
     try:
         joining, leaving, members = [(reader.buffer() or b"").decode() for _ in range(3)]
         return ReconfigRequest(token, joining, leaving, members, reader.int64())
-    except (RemoteProtocolError, UnicodeDecodeError):
+    except RemoteProtocolError, UnicodeDecodeError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None

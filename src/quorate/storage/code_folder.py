@@ -43,7 +43,7 @@ class CodeFolder:
         with failing("read", str(self.path / name)):
             try:
                 return (self.path / name).read_bytes()
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 return None
 
     def write(self, name: str, data: bytes) -> None:

@@ -236,7 +236,7 @@ def _leads_to(path: Path, descriptor: int) -> bool:
     """Whether this is the path of that open file. An error other than its absence shows nothing."""
     try:
         return descriptor >= 0 and os.path.samestat(path.stat(), os.fstat(descriptor))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     except OSError:
         return True

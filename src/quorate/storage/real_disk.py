@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import sleep
-from typing import Final, TypeVar
+from typing import Final
 
 from quorate.errors import DiskFailed, DiskFull, OutOfResources, Unreadable, WrongDirectory
 from quorate.platforms import IS_POSIX, require_posix, sync, sync_path
@@ -47,7 +47,6 @@ _FAILURES = {
 
 _WAITS_MAX = 100
 _WAIT_SECONDS = 0.01
-_T = TypeVar("_T")
 
 _DSYNC: Final[int] = getattr(os, "RWF_DSYNC", 0)
 _HAS_WRITE_THROUGH = hasattr(os, "pwritev") and _DSYNC != 0
@@ -74,7 +73,7 @@ def _failure(operation: str, name: str, error: OSError) -> DiskFailed:
     return kind(f"cannot {operation} {name}: {reason} ({code})")
 
 
-def with_descriptor(call: Callable[[], _T]) -> _T:
+def with_descriptor[T](call: Callable[[], T]) -> T:
     """Make a call that needs a file descriptor, waiting up to a second for one.
 
     The event loop accepts a burst of connections before it can refuse any, which may exhaust all

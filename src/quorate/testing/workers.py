@@ -197,7 +197,7 @@ class DatedWorker:
         async def listed(folder: str) -> list[str]:
             try:
                 return [f"{folder}/{name}" for name in await self._client.children(folder)]
-            except (NoNode, ClientClosed):
+            except NoNode, ClientClosed:
                 return []
 
         async def work() -> list[list[str]]:

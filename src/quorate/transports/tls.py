@@ -377,7 +377,7 @@ class TlsProtocol(asyncio.Protocol):
         if not self._raw.is_closing():
             try:
                 self._raw.write_eof()
-            except (OSError, RuntimeError):  # a reset; or uvloop has closed a cancelled dial
+            except OSError, RuntimeError:  # a reset; or uvloop has closed a cancelled dial
                 self._raw.abort()
                 return
             self._timeout = asyncio.get_running_loop().call_later(_LINGER_SECONDS, self._raw.abort)

@@ -130,7 +130,7 @@ def convert_all(state: State, run: Switch, date_ms: int) -> dict[bytes, Any] | s
         host.running = ("upgrade", run.name, path, call)
         try:
             converted[path] = state.objects[path].instance.upgraded(kind, call)
-        except (MemoryError, InvariantBroken):
+        except MemoryError, InvariantBroken:
             raise
         except Exception as error:
             return f"{path.decode()} cannot be converted: {error!r}"[:500]

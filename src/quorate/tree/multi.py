@@ -277,7 +277,7 @@ def apply_multi(
         for part in parts:
             # Not extend: after an exception, the length must be the index of the failed part.
             results.append(_apply_part(state, txn, part, undo_log))  # noqa: PERF401
-    except (Misplaced, Blocked):
+    except Misplaced, Blocked:
         _undo_all(state, undo_log)
         raise
     except Refused as refused:

@@ -409,7 +409,7 @@ def _mismatch(state: State, znode: Stored, permission: int, session: Session) ->
 def _new(active: ActiveClass, path: bytes, call: bytes) -> Any:
     try:
         return active.instance_type().new(active, path, call)
-    except (MemoryError, ClassMissing):
+    except MemoryError, ClassMissing:
         raise
     except Exception:  # it worked at registration, but may depend on the time or the seed
         raise Refused(ErrorCode.BAD_ARGUMENTS) from None

@@ -59,7 +59,7 @@ def decoded(state: State, txn: Transaction, path: bytes, active: ActiveClass, as
     except Blocked:
         state.zxid = txn.zxid - 1
         raise
-    except (Refused, MemoryError, ClassMissing):
+    except Refused, MemoryError, ClassMissing:
         raise
     except Exception as error:
         state.throttle.charge(method, len(asked) + _FAILURE_STEPS, state.time_ms)

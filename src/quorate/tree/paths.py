@@ -12,9 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Final, TypeVar
-
-_Value = TypeVar("_Value")
+from typing import Final
 
 ROOT: Final = b"/"
 SYSTEM: Final = b"/zookeeper"
@@ -55,7 +53,7 @@ def parent_of(path: bytes) -> bytes:
     return path[:slash] if slash > 0 else b"/"
 
 
-def found_above(path: bytes, known: Mapping[bytes, _Value]) -> list[_Value]:
+def found_above[Value](path: bytes, known: Mapping[bytes, Value]) -> list[Value]:
     """The values in ``known`` for ``path`` and its ancestors, nearest first.
 
     Usually each level is looked up. With 30,000 levels that would take half a second, so a deep

@@ -222,7 +222,7 @@ class Capture:
         self._results_head = RESULTS_COUNT.pack(len(with_results))
         self._counts = (len(loose) + pages.count, len(sessions))
         self._on_done: Callable[[], None] | None = on_done
-        self._chunks: Generator[bytes, None, None] = self._walk()
+        self._chunks: Generator[bytes] = self._walk()
 
     def keep_znode(self, path: bytes, znode: Stored) -> None:
         """Save the record of a loose ``znode`` before it is changed, deleted or put in a page."""
@@ -256,7 +256,7 @@ class Capture:
             self._on_done()
             self._on_done = None
 
-    def _walk(self) -> Generator[bytes, None, None]:
+    def _walk(self) -> Generator[bytes]:
         yield _block(KIND_HEAD, [HEAD.pack(MAGIC, VERSION, self._zxid)])
         for kind, table in self._tables.items():
             if table:

@@ -486,7 +486,7 @@ class State:
             call = pack_call(b"set ", self.time_ms + offset_ms, date_ms, self.zxid)
             try:
                 new = active.instance_type().of_data(active, path, data, call)
-            except (MemoryError, ClassMissing):
+            except MemoryError, ClassMissing:
                 raise
             except Exception as error:  # the class cannot decode it
                 self.host.report("call_failed", znode.instance, path, call, error=str(error)[:500])

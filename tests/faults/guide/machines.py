@@ -43,7 +43,7 @@ def post(port: int, customer: str, seconds: float = PATIENCE) -> int:
     try:
         connection.request("POST", f"/exports/{quote(customer)}")
         return connection.getresponse().status
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return 0
     finally:
         connection.close()

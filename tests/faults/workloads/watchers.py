@@ -54,7 +54,7 @@ class Watches(Workload):
                 self.pause(rng, session)
                 session.ask(delete(child))
                 self.count(acknowledged=3)
-            except (Lost, SessionOver):
+            except Lost, SessionOver:
                 self.count(doubtful=3)
         while self.last_version is None:  # the last change is certain, whatever happened before
             with contextlib.suppress(Lost, SessionOver):

@@ -92,7 +92,7 @@ class Registers(Workload):
             call = self.recorder.invoke(name, function, path.decode(), what)
         try:
             reply = session.read(part) if function == "get" else session.ask(part)[0]
-        except (Lost, SessionOver):
+        except Lost, SessionOver:
             self.count(doubtful=1)
             with self.lock:
                 if function == "get":
@@ -316,7 +316,7 @@ class Transfers(Workload):
                 results = session.ask(multi([gives, takes]))[0].results()
                 if not results[0][1] and not results[1][1]:  # else another client was quicker
                     self.count(acknowledged=1)
-            except (Lost, SessionOver):
+            except Lost, SessionOver:
                 self.count(doubtful=1)
 
     def check(self, readers: list[WireSession]) -> list[str]:

@@ -1,8 +1,7 @@
 """Every command does real work from a compiled wheel in a virtual environment of its own.
 
 Compiled classes check types and cannot be subclassed or patched, so code that passes from the
-sources may fail here. Each test runs twice: from the wheel in ``dist`` (``make wheel``), and from
-the installation on the newest Python (``make newest-python``).
+sources may fail here. ``make wheel`` builds the wheel, in ``dist``.
 """
 
 from __future__ import annotations
@@ -18,7 +17,6 @@ from pathlib import Path
 from typing import Any
 
 import click
-import newest_python
 import pytest
 
 from quorate import NoAuth, QuotaExceeded, Sasl, connect_sync
@@ -27,7 +25,7 @@ from quorate.cli.shell.group import COMMANDS as SHELL_COMMANDS
 from quorate.lab.simulation.workloads.catalogue import workload_names
 from support import ROOT
 from support.harness import PATIENCE, Cluster, Node, run_quorate, wait_until
-from support.installation import Installation, check_is_current, install_wheel
+from support.installation import Installation, check_is_current, differences, install_wheel
 from support.once import once
 from support.ports import HOST, free_base_port, free_ports
 from support.shop import Stock
@@ -77,39 +75,27 @@ def test_an_installation_of_other_sources_is_noticed(tmp_path: Path) -> None:
     (package / "missing.html").unlink()
     for name in ("edited.py", "surplus.py", "same.so", "commit.txt"):
         (package / name).write_text("2")
-    found = newest_python.differences(package, tmp_path / "sources")
+    found = differences(package, tmp_path / "sources")
     assert found == ["edited.py", "missing.html", "surplus.py"]
 
 
-def test_the_newest_final_release_is_tried_first() -> None:
-    """Then one release of each older Python; never a candidate, or one that is too old."""
-    versions = ("3.98.9", "3.100.0rc1", "3.99.0", "3.98.10", "3.10.13", "")
-    offers = newest_python.newest_first((version, str) for version in versions)
-    assert [version for version, _ in offers] == ["3.99.0", "3.98.10"]
+# ---- the installation ---------------------------------------------------------------------------
 
 
-# ---- the installations --------------------------------------------------------------------------
-
-
-@pytest.fixture(scope="session", params=["wheel", "newest-python"])
-def environment(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+@pytest.fixture(scope="session")
+def environment(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A virtual environment with the current sources, compiled."""
-    if request.param == "wheel":
-        wheels = list(ROOT.glob(f"dist/*-cp3{sys.version_info.minor}-*.whl"))
-        if not wheels:
-            pytest.skip("dist has no compiled wheel for this Python: make wheel")
+    wheels = list(ROOT.glob(f"dist/*-cp3{sys.version_info.minor}-*.whl"))
+    if not wheels:
+        pytest.skip("dist has no compiled wheel for this Python: make wheel")
 
-        def install() -> str:
-            new = tmp_path_factory.mktemp("installed")
-            install_wheel(max(wheels, key=lambda wheel: wheel.stat().st_mtime), new)
-            return str(new)
+    def install() -> str:
+        new = tmp_path_factory.mktemp("installed")
+        install_wheel(max(wheels, key=lambda wheel: wheel.stat().st_mtime), new)
+        return str(new)
 
-        place = Path(once(tmp_path_factory, "wheel", install))
-    else:
-        if not newest_python.FINISHED.exists():
-            pytest.skip("quorate is not installed on the newest Python: make newest-python")
-        place = newest_python.INSTALLATION
-    check_is_current(place, remedy=f"make {request.param}")
+    place = Path(once(tmp_path_factory, "wheel", install))
+    check_is_current(place)
     return place
 
 

@@ -33,7 +33,7 @@ def code_of(node: Node, request: str, token: str = "", tls: ssl.SSLContext | Non
             connection.sock = tls.wrap_socket(connection.sock, server_hostname=HOST)
         connection.request(method, target, headers=headers)
         return connection.getresponse().status
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return 0
     finally:
         connection.close()

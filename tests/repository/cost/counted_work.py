@@ -61,7 +61,6 @@ TEAM_ROUNDS = 2
 """Workloads repeat after two rounds, and these are compared only with each other."""
 VALUE = b"x" * 128
 HANDSHAKE_REPLY_BYTES = 36
-INLINED_SINCE_3_12 = ("<listcomp>", "<setcomp>", "<dictcomp>")
 
 WORKLOADS: dict[str, tuple[str, int, int]] = {
     "setData, 1 client": ("set", 1, 1),
@@ -160,8 +159,7 @@ class Tracing:
         if not self._is_counted(code.co_filename):
             return None
         frame.f_trace_lines, frame.f_trace_opcodes = False, True
-        if code.co_name not in INLINED_SINCE_3_12:
-            self.counts["calls"] += 1
+        self.counts["calls"] += 1
         return self._in_frame
 
     def per_operation(self, operations: int) -> dict[str, float]:

@@ -11,10 +11,10 @@ from support import ROOT
 SCRIPT = ROOT / "deploy" / "make_venv.py"
 SLOW, QUICK, OLD, BARE = "/a/python3", "/b/python3", "/c/python3", "/d/python3"
 ANSWERS = {
-    SLOW: ((3, 13), True, 0.015, "/a"),
-    QUICK: ((3, 11), True, 0.010, "/b"),
-    OLD: ((3, 10), True, 0.001, "/c"),
-    BARE: ((3, 12), False, 0.001, "/d"),
+    SLOW: ((3, 16), True, 0.015, "/a"),
+    QUICK: ((3, 15), True, 0.010, "/b"),
+    OLD: ((3, 14), True, 0.001, "/c"),
+    BARE: ((3, 15), False, 0.001, "/d"),
 }
 
 
@@ -40,7 +40,7 @@ def test_one_lucky_run_does_not_keep_the_slower_python() -> None:
 def test_a_python_that_is_a_sixth_quicker_is_taken() -> None:
     """On some processors an optimised build gains no more than that."""
     script = runpy.run_path(str(SCRIPT))["is_quicker"]
-    script.__globals__.update(ask={**ANSWERS, SLOW: ((3, 11), True, 0.0117, "/a")}.get)
+    script.__globals__.update(ask={**ANSWERS, SLOW: ((3, 15), True, 0.0117, "/a")}.get)
     assert script(QUICK, SLOW)
 
 
@@ -51,7 +51,7 @@ def test_a_python_that_is_named_is_taken() -> None:
 
 @pytest.mark.parametrize(
     ("found", "expected"),
-    [((OLD, BARE), "apt install"), ((OLD,), "3.11 or newer"), ((), "make PYTHON=")],
+    [((OLD, BARE), "apt install"), ((OLD,), "3.15 or newer"), ((), "make PYTHON=")],
 )
 def test_who_has_none_is_told_what_to_do(found: tuple[str, ...], expected: str) -> None:
     """The advice fits what is missing."""

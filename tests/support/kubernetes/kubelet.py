@@ -41,7 +41,7 @@ def fetch(
         connection.request(method, path, headers=headers)
         response = connection.getresponse()
         return response.status, response.read()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return 0, b""
     finally:
         connection.close()

@@ -15,9 +15,9 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
-import newest_python
 import pytest
 
+from quorate.lab.user_classes.state_text import common_length
 from quorate.objects.metering import Meter
 from quorate.objects.values import Layout, Tracker
 from support import ROOT
@@ -56,7 +56,7 @@ def difference(wanted: list[tuple[str, str]], seen: list[str], number: int) -> s
     wanted = [each for each in wanted if number == 0 or not each[0].startswith("state")]
     for (what, right), case in zip(wanted, seen, strict=False):
         if not is_expected(case, right):
-            at = max(0, len(os.path.commonprefix([case, right])) - 200)  # noqa: RUF071
+            at = max(0, common_length(case, right) - 200)
             return f"replica {number}, {what}:\n{case[at:][:3000]}\nplain:\n{right[at:][:500]}"
     assert len(wanted) == len(seen)
     return ""
@@ -122,11 +122,12 @@ def test_replicas_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> N
 @pytest.mark.long
 @pytest.mark.parametrize("first", range(1000, 2000, 50))
 def test_replicas_on_two_pythons_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> None:
-    """The same holds for 1,000 more classes, when one of the replicas has the newest Python."""
-    if not newest_python.FINISHED.exists():
-        pytest.skip("quorate is not installed on the newest Python: make newest-python")
+    """The same holds for 1,000 more classes, when one of the replicas has Python 3.14."""
+    second = ROOT / ".venv" / "second-python"
+    if not (second / ".done").exists():
+        pytest.skip("there is no second Python: make second-python")
     pythons: list[str | Path] = [sys.executable] * 3
-    pythons[first % 3] = newest_python.INSTALLATION / "bin" / "python"
+    pythons[first % 3] = second / "bin" / "python"
     check(range(first, first + 50), pythons, tmp_path)
 
 

@@ -221,7 +221,6 @@ def test_classes_of_libraries_and_of_attrs_are_held(load: Load) -> None:
     assert layout.load(layout.save(it, MIB)[0])[0] == layout.from_plain(layout.to_plain(it)) == it
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="the statement is new in 3.12")
 def test_aliases_of_the_type_statement_are_followed(load: Load) -> None:
     """Also recursive and generic ones."""
     layout = load("type Tree[T] = T | list[Tree[T]]\n" + box("it: Tree[int] = 0"))

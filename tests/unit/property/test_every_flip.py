@@ -73,7 +73,7 @@ def outcome(pristine: VirtualDisk, name: str, at: int, mask: int) -> str:
         return "taken for torn"
     try:
         _, recovered = open_store(alone, may_repair=False)
-    except (CorruptData, WrongDirectory):
+    except CorruptData, WrongDirectory:
         pass
     else:
         assert is_true(recovered)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -26,8 +26,6 @@ from quorate.protocol.shards import is_within
 from quorate.tree.acl import READ, is_named
 from quorate.tree.rights import ALL
 
-_F = TypeVar("_F", bound=Callable[..., Any])
-_T = TypeVar("_T")
 _TIMEOUT_MS: Final = 10_000
 
 _HELP = """Add users, and confine each team to a subtree with a quota.
@@ -43,11 +41,11 @@ groups. Exit codes: 0 done, 1 refused, 2 usage error, 3 outcome unknown, or not 
 """
 
 
-def _client_options(command: _F) -> _F:
+def _client_options[F: Callable[..., Any]](command: F) -> F:
     return json_option(servers_option(auth_option(tls_options(command))))
 
 
-def _change_options(command: _F) -> _F:
+def _change_options[F: Callable[..., Any]](command: F) -> F:
     text = "Change nothing; show the change, and the sessions that would lose access."
     return click.option("--dry-run", is_flag=True, help=text)(_client_options(command))
 
@@ -58,18 +56,18 @@ _stdin_option = click.option(
 )
 
 
-def _run(
-    work: Callable[[Cluster], Awaitable[_T]],
+def _run[T](
+    work: Callable[[Cluster], Awaitable[T]],
     servers: str,
     auth: tuple[str, str] | None,
     tls: TlsFiles,
-) -> _T:
+) -> T:
     if root := read_hosts(servers).root:
         raise UsageError(
             f"the policy has absolute paths; remove the chroot {root} from the servers"
         )
 
-    async def connected() -> _T:
+    async def connected() -> T:
         client = connect(servers, auth=auth, tls=tls.context(), request_timeout_ms=_TIMEOUT_MS)
         async with client:
             return await work(Cluster(client))

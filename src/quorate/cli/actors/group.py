@@ -90,7 +90,7 @@ def _say(text: str) -> None:
 def _date(date_ms: int) -> str:
     try:
         return f"{datetime.fromtimestamp(date_ms // 1000).astimezone():%Y-%m-%d %H:%M:%S}"
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return f"{date_ms} ms"
 
 

@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import asdict
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import click
 from msgspec import structs
@@ -28,8 +28,6 @@ from quorate.protocol.actor_records import Letter, Record, Reminder
 from quorate.protocol.actor_status import ClassStatus
 from quorate.protocol.job_record import SKEW_MAX_MS
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, queue
-
-T = TypeVar("T")
 
 GARBLED: Final = "it cannot be read: other data, a later form, or no permission"
 _AT_ONCE: Final = 64
@@ -252,7 +250,7 @@ class Reader:
         ]
 
 
-async def _each(read: Callable[[Any], Awaitable[T]], items: Iterable[Any]) -> list[T]:
+async def _each[T](read: Callable[[Any], Awaitable[T]], items: Iterable[Any]) -> list[T]:
     waiting, found = list(items), list[T]()
     for first in range(0, len(waiting), _AT_ONCE):
         found += await asyncio.gather(*map(read, waiting[first : first + _AT_ONCE]))

@@ -9,7 +9,7 @@ import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -26,11 +26,10 @@ _CHANGE_SECONDS = 30.0
 _PAGE_SECONDS = 2.0
 _CLOSED = frozenset({401, 403})
 
-_F = TypeVar("_F", bound=Callable[..., Any])
 _FILES = "quorate.cli.cluster.files"
 
 
-def admin_option(command: _F) -> _F:
+def admin_option[F: Callable[..., Any]](command: F) -> F:
     """Add ``--admin``, and options for credentials that ``Cluster`` reads from click's context."""
     command = click.option(
         "--admin-token-file",

@@ -74,5 +74,5 @@ def _read_id(properties: Mapping[str, str]) -> int:
     path = Path(properties["dataDir"], "myid")
     try:
         return int(read_text(path))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise UsageError(f"cannot read the server's id from {path}; pass --id N") from None

@@ -21,7 +21,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from quorate.cli.importing.counters import raise_counter, read_counter
 from quorate.cli.importing.kinds import class_of, has_merging, is_like_a_state
@@ -46,7 +46,6 @@ from quorate.protocol.merging_rows import HEAD
 CONCURRENCY_MAX: Final = 128
 """Maximum number of znodes copied concurrently."""
 
-_T = TypeVar("_T")
 
 SYSTEM: Final = "/zookeeper"
 _HIDDEN_HASH: Final = "x"
@@ -179,7 +178,7 @@ class Copier:
         self._check_hashes(path, entries)
         try:
             in_the_way = await self._write(path, data, entries)
-        except (NoNode, EphemeralParent):  # the target lacks the parent, or has an object there
+        except NoNode, EphemeralParent:  # the target lacks the parent, or has an object there
             if path == "/":
                 raise
             self.copied.discard(path)
@@ -343,11 +342,11 @@ def first_error(error: BaseException) -> BaseException:
     return error
 
 
-async def concurrently(paths: Iterable[str], call: Callable[[str], Awaitable[_T]]) -> list[_T]:
+async def concurrently[T](paths: Iterable[str], call: Callable[[str], Awaitable[T]]) -> list[T]:
     """Process paths with bounded concurrency; return the results in order."""
     bound = asyncio.Semaphore(CONCURRENCY_MAX)
 
-    async def one(path: str) -> _T:
+    async def one(path: str) -> T:
         async with bound:
             return await call(path)
 

@@ -230,7 +230,7 @@ class Writer:
         try:
             if not self.is_dry:
                 await self._overwrite(item, present, parts)
-        except (BadVersion, NoNode, NodeExists):
+        except BadVersion, NoNode, NodeExists:
             return Result(DIFFERENT, f"{remark}; somebody has changed it during the import")
         return Result(OVERWRITTEN, remark)
 
@@ -254,7 +254,7 @@ class Writer:
             stat = await self._set_acl(path, acl, stat)
             try:
                 await self._set_data(item, present)
-            except (Refused, UsageError):  # the data that stays keeps its readers
+            except Refused, UsageError:  # the data that stays keeps its readers
                 await self._set_acl(path, present.acl, stat)
                 raise
         elif "data" in parts:

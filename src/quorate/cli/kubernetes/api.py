@@ -79,7 +79,7 @@ class Kubernetes:
 
 
 def _context() -> ssl.SSLContext:
-    """Not the default context: from Python 3.13 on, it refuses the CAs of older clusters."""
+    """Not the default context, which refuses the CAs of older clusters."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(_ACCOUNT / "ca.crt")
     return context

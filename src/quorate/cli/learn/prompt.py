@@ -282,7 +282,7 @@ def _typed() -> Iterator[str]:
             yield input("play> ").strip() or "step"
         except UnicodeError:
             show_text("that is not text in this terminal's encoding")
-        except (EOFError, KeyboardInterrupt):
+        except EOFError, KeyboardInterrupt:
             click.echo()
             return
 

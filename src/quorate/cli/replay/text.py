@@ -56,7 +56,7 @@ def _message(server: CoordinationServer, channel: int, payload: bytes) -> str:
         if channel != Channel.ENGINE:
             return Channel(channel).name.lower()
         message = server.replica.engine.decode(payload)
-    except (ValueError, RemoteProtocolError):
+    except ValueError, RemoteProtocolError:
         return "malformed"
     return inspector(server.settings.engine_name).message(message).kind
 

@@ -62,7 +62,7 @@ def data_for(shell: Shell, path: str, given: bytes) -> bytes:
         if type(state) is not dict:
             return given
         present, _ = shell.client.get(path)
-    except (ValueError, RecursionError, NoAuth):
+    except ValueError, RecursionError, NoAuth:
         return given
     if not object_in(shell, path, present):
         return given

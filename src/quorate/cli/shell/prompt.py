@@ -54,7 +54,7 @@ def _run(shell: Shell, line: str, run: Callable[[Shell, str], None]) -> None:
         )
     except QuorateError as error:
         click.secho(printable_lines(str(error)), fg="red", err=True)
-    except (KeyboardInterrupt, click.Abort):
+    except KeyboardInterrupt, click.Abort:
         click.echo()
 
 

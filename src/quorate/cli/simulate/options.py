@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -26,11 +26,6 @@ from quorate.lab.simulation.workloads.catalogue import workload_named, workload_
 from quorate.lab.simulation.workloads.workload import Workload
 from quorate.user_files import read_small
 
-if TYPE_CHECKING:
-    _IntType = click.ParamType[int]
-else:
-    _IntType = click.ParamType  # not generic in click 8.1
-
 Command = Callable[..., None]
 _RUN_OPTION_NAMES = (
     "groups",
@@ -44,7 +39,7 @@ _RUN_OPTION_NAMES = (
 )
 
 
-class Duration(_IntType):
+class Duration(click.ParamType[int]):
     """Virtual time, in microseconds."""
 
     name = "duration"

@@ -83,7 +83,7 @@ class Runs:
         """The reproduction line for all seeds."""
         return self.identity.line(*self.facts, f"digest {digest}" if digest else "")
 
-    def alone(self, outputs: pages.Outputs) -> Generator[Verdict, None, None]:
+    def alone(self, outputs: pages.Outputs) -> Generator[Verdict]:
         """Run the single seed in this process."""
         workload_of = seed_runs.workload_of(self.state_machine)
         scenario = draw_scenario(self.first_seed, self.scenario_options, workload_of)

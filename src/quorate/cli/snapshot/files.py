@@ -176,6 +176,6 @@ def _is_whole(file: Path) -> bool:
         with file.open("rb") as stream:
             for _ in read_backup(stream, str(file))[1]:
                 pass
-    except (OSError, BadInput):
+    except OSError, BadInput:
         return False
     return True

@@ -49,7 +49,7 @@ def read_until(_: click.Context, __: click.Parameter, text: str | None) -> Until
                 return Until(last=int(text))
         elif (date := datetime.fromisoformat(text.replace(" UTC", "Z")).astimezone(UTC)) > _EPOCH:
             return Until(date_ms=(date - _EPOCH) // _MILLISECOND)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         pass
     raise UsageError(
         f"--until: {text!r} is neither the index of an entry, from 1, nor a date such as "

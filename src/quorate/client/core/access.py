@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from quorate.client.core.requests import Request
 from quorate.protocol.access import (
@@ -19,12 +19,10 @@ from quorate.protocol.access import (
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import OpCode
 
-T = TypeVar("T")
-
 _ANY_GROUP: Final = b"/zookeeper"
 
 
-def inquiry(
+def inquiry[T](
     question: Question,
     read: Callable[[Reader], T],
     wire_path: bytes = _ANY_GROUP,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from quorate.client.core.requests import Kind, Request
 from quorate.client.errors import TimedOutBefore, Unsupported
@@ -12,8 +12,6 @@ from quorate.protocol.cuts import VIEW_IDLE_MS, CutAnswer, encode_cut, encode_in
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import ShardMap, first_map, read_map
 from quorate.protocol.zookeeper import OpCode
-
-T = TypeVar("T")
 
 NAME: Final = "snapshot"
 AGE_MS_MAX: Final = VIEW_IDLE_MS // 2
@@ -32,7 +30,7 @@ class Cut(NamedTuple):
     shards: ShardMap
 
 
-class InView(Generic[T]):
+class InView[T]:
     """Decodes the reply to a snapshot's read; a router takes the cut and the read from it."""
 
     def __init__(self, cut: Cut, read: Request[T]) -> None:
@@ -42,7 +40,7 @@ class InView(Generic[T]):
         return self.read.decode(frame, at)
 
 
-def in_view(cut: Cut, read: Request[T]) -> Request[T]:
+def in_view[T](cut: Cut, read: Request[T]) -> Request[T]:
     """Wrap a read so that it sees the tree as it was at ``cut``."""
     body = encode_in_view(cut.number, read.opcode, read.body)
     request = Request(read.name, read.path, (OpCode.IN_VIEW, body), InView(cut, read))
@@ -82,7 +80,7 @@ def end_turn(counted: int, wait_ms: int, rest_ms: int) -> Request[None]:
     return Request(NAME, "", part, lambda _frame, _at: None)
 
 
-def _reading(read: Callable[[Reader], T]) -> Callable[[bytes, int], T]:
+def _reading[T](read: Callable[[Reader], T]) -> Callable[[bytes, int], T]:
     return lambda frame, at: read(Reader(frame, at))
 
 

@@ -509,7 +509,7 @@ class Participant(ABC):
         return PARENT in self._watches or self._name in self._watches
 
 
-def ask(request: Request[T]) -> Steps[T]:
+def ask[T](request: Request[T]) -> Steps[T]:
     """Send one request; return its value or raise its error."""
     (answer,) = yield [request]
     return cast("T", value_of(answer))

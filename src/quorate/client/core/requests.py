@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import partial
 from struct import Struct
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from quorate.client.errors import BadVersion, Unsupported, error_of, where_of
 from quorate.client.values import CREATOR_ACL, OPEN_ACL, Acl, AclEntry, Stat, Znode, inherits
@@ -45,8 +45,6 @@ from quorate.protocol.zookeeper import (
     Permission,
     WatchType,
 )
-
-T = TypeVar("T")
 
 ANSWER_BYTES: Final = 128
 """Maximum size of a write's reply, excluding paths."""
@@ -149,7 +147,7 @@ DISCARD: Final = Callback(lambda _answer: None)
 """The future of a request whose result nobody needs."""
 
 
-class Request(Generic[T]):
+class Request[T]:
     """One request to the service, with its progress from submission to completion.
 
     Args:
@@ -262,7 +260,9 @@ class Request(Generic[T]):
         return None, error_of(code, self.name, self.path)
 
 
-def internal(request: Request[T], on_answer: Callable[[Any], object] | None = None) -> Request[T]:
+def internal[T](
+    request: Request[T], on_answer: Callable[[Any], object] | None = None
+) -> Request[T]:
     """Mark a request as ``Origin.SESSION``; ``on_answer`` gets its value or its error."""
     request.origin = Origin.SESSION
     request.future = DISCARD if on_answer is None else Callback(on_answer)
@@ -637,7 +637,7 @@ def encode_acl(acl: Sequence[Any]) -> bytes:
         return wire.encode_acl(
             *[(int(permissions), scheme, id_) for permissions, scheme, id_ in acl]
         )
-    except (TypeError, ValueError, AttributeError):
+    except TypeError, ValueError, AttributeError:
         reason = "an access control list is a list of AclEntry(permissions, scheme, id)"
         raise UsageError(reason) from None
 

@@ -8,12 +8,10 @@ Invariants:
 from __future__ import annotations
 
 from heapq import heapify, heappop, heappush
-from typing import Any, Generic, TypeVar
-
-K = TypeVar("K")
+from typing import Any
 
 
-class Timetable(Generic[K]):
+class Timetable[K]:
     """A priority queue whose keys can be moved and removed. Equal times keep their order.
 
     Attributes:

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from quorate.client.core.requests import (
     AfterSetWatches,
@@ -34,8 +34,6 @@ from quorate.protocol.feeds import FEED_EVENT
 from quorate.protocol.jute import LONG, encode_strings
 from quorate.protocol.zookeeper import ErrorCode, EventType
 
-T = TypeVar("T")
-
 EVENTS_MAX: Final = 10_000
 SET_WATCHES_BYTES_MAX: Final = 128 * 1024
 
@@ -49,7 +47,7 @@ KINDS: Final = {
 }
 
 
-class Inbox(Generic[T]):
+class Inbox[T]:
     """The queue behind one iterator. Beyond ``items_max``, it drops the oldest items.
 
     Attributes:

@@ -193,7 +193,7 @@ class Lock(Blocks):
                 hold = Hold(self._engine, contender)
                 if hold.is_sure:
                     return hold, contender
-            except (TimedOutUnreachable, AuthFailed):
+            except TimedOutUnreachable, AuthFailed:
                 raise
             except Unreachable as error:  # only without waiting, after ``request_timeout_ms``
                 raise TimedOutUnreachable(str(error)) from None
@@ -213,7 +213,7 @@ class Lock(Blocks):
         holders: list[Contender] = []
         try:
             holders = await self._holders(contender)
-        except (TimedOutBefore, Unreachable):
+        except TimedOutBefore, Unreachable:
             if contender.wait:
                 return self._unreachable_error(contender)
         except QuorateError:

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Final, Self, TypeAlias, cast
 
 from quorate.client import replica_host
 from quorate.client.address import Duration
@@ -45,7 +45,6 @@ from quorate.protocol.zookeeper import ErrorCode
 if TYPE_CHECKING:
     from quorate.client.client import Client
 
-T = TypeVar("T")
 Name: TypeAlias = tuple[int, int, str, type]
 """The key of a replica that unopened handles share: pid, engine epoch, path and class."""
 
@@ -58,7 +57,7 @@ ENDED_MAX: Final = 4
 """How many ended (such as sealed) replicas a client keeps, so that it need not read them again."""
 
 
-class Replica(Generic[T]):
+class Replica[T]:
     """A handle on a local copy of a merging value (a CRDT). Made by ``Client.merging``.
 
     An opened handle has its own replica. Unopened handles with the same path and class share one,

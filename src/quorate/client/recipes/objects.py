@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from quorate.client.address import Duration, encode_path
 from quorate.client.core import calls, requests
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 R = TypeVar("R")
-T = TypeVar("T")
 
 _POLL_MS: Final = 25
 
@@ -84,7 +83,7 @@ class ObjectLink:
                 parent = self.path.rpartition("/")[0] or "/"
                 await self._client.ensure(parent, acl=self._acl, timeout_ms=engine.left(due_ms))
                 raise
-            except (DidNotHappen, UsageError):
+            except DidNotHappen, UsageError:
                 raise
             except BaseException:  # withdraw it: if it is parked, it could still run later
                 if request.sendings or not request.is_settled:
@@ -182,7 +181,7 @@ class ObjectLink:
         return None if self._timeout_ms is None else self._engine.due(self._timeout_ms)
 
 
-class Handle(Generic[T]):
+class Handle[T]:
     """A proxy with the commands and queries of a replicated object. Made by ``Client.object``."""
 
     def __init__(self, link: ObjectLink, cls: type[T]) -> None:

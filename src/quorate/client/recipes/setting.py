@@ -7,7 +7,7 @@ outdated copy does no harm, because the next caller sees the newer event.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, Self, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
 from quorate.client.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
@@ -28,7 +28,7 @@ REFRESH_TIMEOUT_MS: Final = 1_000
 """How long ``Setting.get`` by default tries to read a changed value before it returns the old."""
 
 
-class _Copy(NamedTuple, Generic[T]):
+class _Copy[T](NamedTuple):
     """A cached value, current while ``event`` is still the newest event of ``watch``.
 
     Another ``core`` (after a fork) or a rise of ``Router.milestones`` also outdates it.
@@ -41,7 +41,7 @@ class _Copy(NamedTuple, Generic[T]):
     milestones: int
 
 
-class _Reader(Generic[T]):
+class _Reader[T]:
     """Reads and decodes for a ``Setting``. A method would form a cycle and keep its watch alive."""
 
     def __init__(self, client: Client, decoding: Decoding[T]) -> None:
@@ -107,7 +107,7 @@ class Setting(Changes[T]):
                 await watch.skip(timeout_ms=self._engine.left(due_ms))
             event = watch.last_unread
             znode = await get_or_none(self._client, self.path, self._engine.left(due_ms))
-        except (Unreachable, TimedOut):
+        except Unreachable, TimedOut:
             if copy is None:
                 raise
             return copy.reading.value

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import inspect
 import threading
-from typing import TypeVar
 
 from quorate.client.driver import abandoning
 from quorate.client.statements import Action
 from quorate.client.sync.recipes.hold import Hold
 from quorate.errors import UsageError
-
-T = TypeVar("T")
 
 CALLS_OVERLAP: bool = False
 
@@ -21,7 +18,7 @@ def current() -> object:
     return threading.get_ident()
 
 
-def checked_work(result: T, name: str = "work") -> T:
+def checked_work[T](result: T, name: str = "work") -> T:
     """Return the result of a user's function; refuse a coroutine, which nothing would await."""
     if inspect.iscoroutine(result):
         result.close()

@@ -379,5 +379,5 @@ def _refuse_gevents_pool() -> None:
         )
 
 
-async def _as_coroutine(call: Callable[[], T]) -> T:
+async def _as_coroutine[T](call: Callable[[], T]) -> T:
     return call()

@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Callable, Container, Coroutine, Generator
 from contextlib import ExitStack, closing, suppress
 from functools import partial
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from quorate.client.errors import ClientClosed
 from quorate.client.log import work_logger
@@ -45,7 +45,7 @@ class Cancelled(BaseException):
     """Raised in a task whose caller has stopped waiting."""
 
 
-class Outcome(Generic[T]):
+class Outcome[T]:
     """A future on which one thread blocks until the result of its call is set."""
 
     __slots__ = ("_error", "_gate", "_is_done", "_value")

@@ -21,7 +21,6 @@ Invariants:
 
 from __future__ import annotations
 
-import gc
 import io
 import ssl
 import sys
@@ -87,17 +86,10 @@ class Steps:
 
     def _is_running(self) -> bool:
         """Whether a thread is in ``run``, and not in a signal handler that has interrupted it."""
-        may_deadlock = sys.version_info < (3, 11, 9) and gc.isenabled()  # CPython's gh-106883
-        if may_deadlock:
-            gc.disable()
-        try:
-            return any(
-                frame.f_code is Steps.run.__code__ and frame.f_locals.get("self") is self
-                for frame in sys._current_frames().values()  # noqa: SLF001
-            )
-        finally:
-            if may_deadlock:
-                gc.enable()
+        return any(
+            frame.f_code is Steps.run.__code__ and frame.f_locals.get("self") is self
+            for frame in sys._current_frames().values()  # noqa: SLF001
+        )
 
 
 class Progress(NamedTuple):

@@ -92,7 +92,7 @@ class Codec:
         try:
             numbers = iter(unpack_numbers(data[1:]))
             values = [_read(str(field.type), numbers) for field in fields(cls)]
-        except (struct.error, StopIteration):
+        except struct.error, StopIteration:
             raise RemoteProtocolError(f"{cls.__name__} of {len(data)} bytes is cut off") from None
         if next(numbers, None) is not None:
             raise RemoteProtocolError(f"trailing bytes after {cls.__name__}")

@@ -39,7 +39,7 @@ class CampaignFailed(QuorateError):
     """No further seed can run, for a reason outside the simulation. Earlier verdicts are valid."""
 
 
-Answers: TypeAlias = Generator[Verdict | NoVerdict, None, None]
+Answers: TypeAlias = Generator[Verdict | NoVerdict]
 """One for each seed, as the seeds end. Closing the generator cancels the rest."""
 
 

@@ -125,7 +125,7 @@ def _read(file: BinaryIO, path: Path, head: dict[str, Any]) -> tuple[dict[int, V
         try:
             verdict = verdict_of(json.loads(line))
             verdicts[verdict.seed] = verdict
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             reason = "this line is not a verdict; delete it, and its seed runs again"
             raise BadInput(str(path), number, reason) from None
     return verdicts, size
@@ -136,7 +136,7 @@ def _check_head(line: bytes, path: Path, head: dict[str, Any]) -> None:
         found = json.loads(line)
         is_journal = found["journal"] == _KIND and line.endswith(b"\n")
         theirs, ours = dict(found["options"]), head["options"]
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         is_journal = False
     if not is_journal:
         raise UsageError(f"{path} is not a journal of `{_KIND}`; {_ADVICE}")

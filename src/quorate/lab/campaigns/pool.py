@@ -34,15 +34,13 @@ from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, NoReturn, TypeAlias, TypeVar
+from typing import Any, NoReturn, TypeAlias
 
 from quorate.errors import QuorateError, UsageError
 from quorate.lab.campaigns.tracebacks import where
 from quorate.platforms import IS_POSIX
 
-Results: TypeAlias = Generator[Any, None, None]
-_Call = TypeVar("_Call")
-_Process = TypeVar("_Process", "_Fork", "_Interpreter")
+Results: TypeAlias = Generator[Any]
 
 AHEAD = 16
 """Maximum number of calls per job, including those whose results wait for an earlier one."""
@@ -106,7 +104,7 @@ def in_interpreters(
 
 def as_they_end(
     function: Callable[..., Any], calls: Iterable[Sequence[Any]], jobs: int
-) -> Generator[tuple[Sequence[Any], Any] | None, None, None]:
+) -> Generator[tuple[Sequence[Any], Any] | None]:
     """Like ``in_interpreters``, but no result waits for another, and a dead process is replaced.
 
     Yields:
@@ -140,10 +138,10 @@ def _call_interpreter(
     return interpreter
 
 
-def _results(
-    calls: Iterable[tuple[str, _Call]],
+def _results[Call, Process: ("_Fork", "_Interpreter")](
+    calls: Iterable[tuple[str, Call]],
     jobs: int,
-    start: Callable[[_Call, _Process | None], _Process],
+    start: Callable[[Call, Process | None], Process],
 ) -> Results:
     rest = enumerate(calls)
     started: deque[tuple[int, str]] = deque()

@@ -180,7 +180,7 @@ class Playground:
             with self.mutant.applied() if self.mutant else nullcontext():
                 try:
                     yield
-                except (UsageError, Violation):
+                except UsageError, Violation:
                     raise
                 except Exception as error:
                     conduct = self.run.simulation.checkers.conduct

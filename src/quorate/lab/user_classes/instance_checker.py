@@ -341,7 +341,7 @@ class InstanceChecker:
         """digest() returns an integer from 0 to 2**64 - 1, which nodes send to each other."""
         try:
             number = int(digest)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             kind = type(digest).__name__
             return f"digest() returned {kind}, not int; use int.from_bytes(hashed.digest()[:8])"
         if 0 <= number < 1 << 64:

@@ -65,7 +65,7 @@ class IsolatedRuns:
             workload_named if test is None else workload_of_test(test, self._processes)
         )
 
-    def verdicts(self, scenarios: Iterable[Scenario], jobs: int) -> Generator[Verdict, None, None]:
+    def verdicts(self, scenarios: Iterable[Scenario], jobs: int) -> Generator[Verdict]:
         """Run scenarios, ``jobs`` at a time or with 0 in this process; yield verdicts in order."""
         if jobs < 0:
             raise UsageError(f"the number of jobs must be 0 or more, not {jobs}")

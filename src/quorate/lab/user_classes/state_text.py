@@ -14,7 +14,6 @@ from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from itertools import islice
-from os.path import commonprefix
 from typing import Any, TypeAlias
 from zlib import crc32
 
@@ -90,9 +89,15 @@ def clip(text: str, size: int = TEXT_MAX) -> str:
     return f"{text[: size - 13]}...({crc32(text.encode(errors='replace')):08x})"
 
 
+def common_length(one: str, other: str) -> int:
+    """The number of characters with which both texts begin."""
+    pairs = enumerate(zip(one, other, strict=False))
+    return next((index for index, (a, b) in pairs if a != b), min(len(one), len(other)))
+
+
 def contrast(one: str, other: str) -> tuple[str, str]:
     """Shorten two texts so that their first difference shows."""
-    same = len(commonprefix([one, other]))  # noqa: RUF071 - texts, not paths
+    same = common_length(one, other)
     if same > TEXT_MAX // 2 and max(len(one), len(other)) > TEXT_MAX:
         one, other = (f"...{text[same - TEXT_MAX // 3 :]}" for text in (one, other))
     return clip(one), clip(other)

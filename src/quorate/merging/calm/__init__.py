@@ -5,15 +5,11 @@ Invariant: code that the analysis does not understand is a point of order.
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from quorate.errors import InvalidClass
 from quorate.merging.calm.classes import analyse_class
 from quorate.merging.calm.flow import Report
 from quorate.merging.calm.programs import analyse_program
 from quorate.merging.rules import Program
-
-T = TypeVar("T")
 
 
 def analyse(cls: type) -> Report:
@@ -21,7 +17,7 @@ def analyse(cls: type) -> Report:
     return analyse_program(cls) if issubclass(cls, Program) else analyse_class(cls)
 
 
-def checked(cls: type[T]) -> type[T]:
+def checked[T](cls: type[T]) -> type[T]:
     """A class decorator that raises ``InvalidClass`` if an output is divergent."""
     if points := [f"\n  {point}" for point in analyse(cls).points if point.diverges]:
         raise InvalidClass(f"{cls.__name__} needs coordination:{''.join(points)}")

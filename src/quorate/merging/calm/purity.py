@@ -28,7 +28,7 @@ def read(function: Any) -> Unit | None:
     try:
         unit = Unit(function)
         unit.namespace = {**function.__globals__, **inspect.getclosurevars(function).nonlocals}
-    except (InvalidClass, SyntaxError, AttributeError, ValueError):
+    except InvalidClass, SyntaxError, AttributeError, ValueError:
         return None
     defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
     return unit if isinstance(unit.tree, ast.FunctionDef) and is_pure(defaults) else None

@@ -16,7 +16,7 @@ def process_age_seconds() -> float:
         with open("/proc/self/stat", "rb") as stat:  # noqa: PTH123 - read once, at start
             ticks = int(stat.read().rpartition(b")")[2].split()[19])
         return time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK")
-    except (OSError, AttributeError, ValueError):
+    except OSError, AttributeError, ValueError:
         return 0.0
 
 

@@ -232,5 +232,5 @@ def _environment() -> dict[str, str]:
 def _user_name() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # a uid without a name, as in containers
+    except KeyError, OSError:  # a uid without a name, as in containers
         return str(os.getuid())

@@ -161,7 +161,7 @@ class SnapshotPages:
             index, epoch, offset = (
                 int(parse_qs(query)[name][0]) for name in ("index", "epoch", "offset")
             )
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return 400, "text/plain", b"index, epoch and offset are needed, as numbers\n"
         if offset < 0:
             return 400, "text/plain", b"offset must not be negative\n"

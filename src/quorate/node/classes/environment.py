@@ -1,6 +1,6 @@
 """The stamp ``code/environment``: the Python and the libraries that ran the calls in the log.
 
-It has one line for each, such as ``Python 3.12`` or ``attrs 24.1.0``. Without the file, a node
+It has one line for each, such as ``Python 3.15`` or ``attrs 24.1.0``. Without the file, a node
 takes the present ones for them.
 """
 

@@ -106,7 +106,7 @@ class Versions:
                 bool(fields["was_main"]),
                 {key: bytes.fromhex(it) for key, it in dict(fields.get("constants", {})).items()},
             )
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             return None
 
     def texts(self, file: str, version: Version) -> list[OwnFile] | None:

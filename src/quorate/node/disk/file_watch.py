@@ -85,7 +85,7 @@ class FileWatch:
                 self._code_changed_ns = changed_ns
         except FileNotFoundError:
             return bool(self._code)
-        except (OSError, DiskFailed):  # the next check reads it again
+        except OSError, DiskFailed:  # the next check reads it again
             pass
         return False
 

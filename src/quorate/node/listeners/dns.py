@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import sys
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -26,7 +25,6 @@ CONNECTIONS_PER_ADDRESS_MAX: Final = 16
 IDLE_SECONDS: Final = 10.0
 _POLL_SECONDS: Final = 0.1
 _RESOLVE_SECONDS: Final = 2.0
-_IP_PKTINFO: Final = 26 if sys.platform == "darwin" else 8  # in ``socket`` from Python 3.12
 
 
 class DnsListener:
@@ -73,7 +71,7 @@ class DnsListener:
                 if bound.getsockname()[0] == "::":
                     sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
                 elif bound.getsockname()[0] == "0.0.0.0":
-                    sock.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+                    sock.setsockopt(socket.IPPROTO_IP, socket.IP_PKTINFO, 1)
                 sock.bind(bound.getsockname())
         except OSError as error:
             raise cannot_listen(f"{what} (UDP)", error) from None

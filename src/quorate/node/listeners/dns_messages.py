@@ -93,7 +93,7 @@ class Responder:
         try:
             is_small = questions == 1 and sum(others) <= 2 and len(packet) <= QUERY_BYTES_MAX
             query = message.from_wire(packet) if is_small else None
-        except (DNSException, ValueError):
+        except DNSException, ValueError:
             query = None
         if query is None:
             code = Rcode.NOTIMP if opcode.from_flags(bits) else Rcode.FORMERR

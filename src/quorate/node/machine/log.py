@@ -45,7 +45,7 @@ class MachineLog(logging.Formatter):
             return found[1] + who + line[found.end() :]
         try:
             fields = dict(json.loads(line))
-        except (ValueError, TypeError):  # such as a traceback
+        except ValueError, TypeError:  # such as a traceback
             fields = {"level": "error", "event": "other", "words": line}
         fields |= {"group": group} if group else {"node": 0}
         return json.dumps({"machine": self._name, **fields}, separators=(",", ":"))

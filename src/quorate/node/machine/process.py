@@ -189,7 +189,7 @@ class _Machine:
                         await client.perform(rounds.run())
                     finally:
                         looking.cancel()
-            except (WrongDirectory, StorageError):
+            except WrongDirectory, StorageError:
                 raise
             except (QuorateError, OSError) as error:
                 self._why_no_root = str(error)

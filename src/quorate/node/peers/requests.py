@@ -60,7 +60,7 @@ def decode_object(payload: bytes) -> Request:
     """
     try:
         found = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RemoteProtocolError("the message is not JSON") from None
     if not isinstance(found, dict):
         raise RemoteProtocolError("the message is not a JSON object")
@@ -201,7 +201,7 @@ class KeptConnections:
         try:
             async with asyncio.timeout(_POLL_SECONDS):
                 return await asking.ask_again(request) if asking.is_idle else None
-        except (TimeoutError, QuorateError):
+        except TimeoutError, QuorateError:
             return None
         finally:
             self.offer(address, asking)

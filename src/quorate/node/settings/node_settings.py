@@ -64,7 +64,7 @@ def _parse_drift_percent(text: str) -> int:
     """A factor such as 1.1 as hundredths, rounded up: a larger bound is the safer one."""
     try:
         percent = math.ceil(round(float(text) * 100, 6))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise SettingsError(f"{text!r} is not a number such as 1.1") from None
     if not DRIFT_PERCENT_MIN <= percent <= DRIFT_PERCENT_MAX:
         raise SettingsError(

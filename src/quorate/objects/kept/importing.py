@@ -103,7 +103,7 @@ class _Module(ModuleType):
         return str(vars(self)["__spec__"].name)
 
     def __getattr__(self, name: str) -> Any:
-        # Without this method, Python 3.14 reads a module's globals directly, past the property.
+        # Without this method, Python reads a module's globals directly, past the property.
         raise AttributeError(f"module {vars(self)['__name__']!r} has no attribute {name!r}")
 
 

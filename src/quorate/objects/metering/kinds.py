@@ -20,13 +20,11 @@ from types import (
     NoneType,
     SimpleNamespace,
 )
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 from quorate import errors
 from quorate.objects.context import HERE
-
-T = TypeVar("T")
 
 MISSING: Final[Any] = object()
 
@@ -80,7 +78,7 @@ _GENERATED: Final = re.compile(
 _CACHES: Final[list[Any]] = []
 
 
-def cached(function: Callable[..., T]) -> Callable[..., T]:
+def cached[T](function: Callable[..., T]) -> Callable[..., T]:
     """Decorator: cache a function's results until ``clear_caches`` is called."""
     _CACHES.append(cache := lru_cache(maxsize=8192)(function))
     return cache

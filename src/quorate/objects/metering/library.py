@@ -243,7 +243,7 @@ _GENERATED: Final = {
 
 def _matching(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     """Meter a regular expression by the length of its input; backtracking is not counted."""
-    name = function.__name__.removeprefix("prefix")  # since 3.15, match is also prefixmatch
+    name = function.__name__.removeprefix("prefix")  # match is also prefixmatch
     skip = not isinstance(getattr(function, "__self__", None), re.Pattern)
     is_replacing = name in ("sub", "subn")
     text = next(iter(arguments[skip + is_replacing :]), named.get("string"))
@@ -352,11 +352,9 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     functools.reduce: _reduce,
     functools.cmp_to_key: _comparing,
     itertools.accumulate: _accumulate,
+    itertools.batched: _keyed(1, 0),
+    copy.replace: _shallow,
 }
-if sys.version_info >= (3, 12):
-    FUNCTIONS[itertools.batched] = _keyed(1, 0)
-if sys.version_info >= (3, 13):
-    FUNCTIONS[copy.replace] = _shallow
 
 PYTHON_METHODS: Final[dict[Any, Rule]] = {
     **{getattr(owner, name): _output for owner in _LOGGERS for name in _LEVELS},

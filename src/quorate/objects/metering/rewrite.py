@@ -23,7 +23,6 @@ from typing import Any, Final
 from quorate.objects.metering import costs
 from quorate.objects.metering.syntax import (
     Function,
-    N,
     assignment,
     attribute,
     changed,
@@ -101,7 +100,7 @@ class _PlainCopier:
     def other(self, node: Any) -> Any:
         return self.children(node)
 
-    def children(self, node: N, **given: Any) -> N:
+    def children[N: ast.AST](self, node: N, **given: Any) -> N:
         for name, value in ast.iter_fields(node):
             if name not in given and name not in _UNTOUCHED:
                 given[name] = self.visit(value)

@@ -54,7 +54,7 @@ def priced(price: Callable[..., int]) -> Rule:
         given = (it, *arguments) if builtin_base(type(it)) else arguments
         try:
             steps = price(*given, **named)
-        except (TypeError, ValueError, AttributeError):
+        except TypeError, ValueError, AttributeError:
             steps = 0  # let the call itself raise the error
         meter.charge(14 + max(0, steps))
         return function(*arguments, **named)

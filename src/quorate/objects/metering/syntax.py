@@ -5,9 +5,8 @@ from __future__ import annotations
 import ast
 import operator
 from collections.abc import Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-N = TypeVar("N", bound=ast.AST)
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 _LITERAL: Final[dict[type, Any]] = {
@@ -19,7 +18,7 @@ _LITERAL: Final[dict[type, Any]] = {
 }
 
 
-def changed(node: N, **fields: Any) -> N:
+def changed[N: ast.AST](node: N, **fields: Any) -> N:
     """Return a shallow copy of a syntax node with the given fields replaced."""
     new = ast.AST.__new__(type(node))  # five times as fast as ``copy.copy``
     vars(new).update(vars(node), **fields)

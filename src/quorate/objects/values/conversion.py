@@ -581,7 +581,7 @@ def _fields_of(record: Record) -> Collection[str]:
 def _check_distinct(keys: list[Any], without: str) -> None:
     try:
         is_distinct = len(set(keys)) == len(keys)
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         raise Unfit(f"would have keys or members without a hash; {_ADVICE}") from None
     if not is_distinct:
         raise Unfit(f"would lose keys or members that are equal{without}; {_ADVICE}")

@@ -226,7 +226,7 @@ def _hashes(joined: bytes) -> list[bytes]:
 def _value_hash(value: Any, catalog: Catalog) -> bytes:
     try:
         return _hash(encode(PlainEncoder(catalog, is_untyped=False).to_plain(value, None)))
-    except (NoPlainForm, Unfit, TypeError, OverflowError, UnicodeError):
+    except NoPlainForm, Unfit, TypeError, OverflowError, UnicodeError:
         return b""
 
 

@@ -216,7 +216,7 @@ def member_of(cls: Any, names: Sequence[str], value: Any) -> Any:
         try:
             if tuple(member_names(cls(value))) == tuple(names):
                 return cls(value)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             pass
         if names and members.keys() >= set(names):
             return cls(sum({members[name].value for name in names}))
@@ -256,7 +256,7 @@ def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...]
         if record.is_plain and set(map(tuple, states)) != {names}:
             return (), []
         return names, [list(map(itemgetter(name), states)) for name in names]
-    except (AttributeError, KeyError):
+    except AttributeError, KeyError:
         return (), []
 
 

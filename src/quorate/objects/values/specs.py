@@ -286,7 +286,7 @@ class Builder:
                 made = len(self._made)
                 try:
                     self._spec([cls], cls.__name__)
-                except (InvalidClass, NameError, TypeError):  # no annotation asks for this class
+                except InvalidClass, NameError, TypeError:  # no annotation asks for this class
                     del self._made[made:]
                     self._catalog.add(cls)
                     self._level, self._allows_any = 0, True
@@ -315,7 +315,7 @@ class Builder:
         made = len(self._made)
         try:
             return self._spec([hint], "")
-        except (InvalidClass, NameError, TypeError):
+        except InvalidClass, NameError, TypeError:
             del self._made[made:]
             self._level = 0
             return ANY

@@ -28,7 +28,7 @@ def tree_of(module: ModuleType | None) -> ast.Module:
     if module not in _TREES:
         try:
             _TREES[module] = ast.parse(inspect.getsource(module))
-        except (OSError, TypeError, SyntaxError):
+        except OSError, TypeError, SyntaxError:
             _TREES[module] = ast.parse("")
     return _TREES[module]
 

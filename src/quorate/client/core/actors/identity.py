@@ -141,5 +141,5 @@ def releases_in(data: bytes) -> list[Description]:
     """The releases in such data; none if release 0.2 or somebody else has written it."""
     try:
         return msgspec.json.decode(data[5:], type=list[Description])
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Callable
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from msgspec.structs import replace
 
@@ -27,10 +27,7 @@ class Sendable(Protocol):
     written_to: wire.Channel | None
 
 
-C = TypeVar("C", bound=Sendable)
-
-
-class Sender(Protocol[C]):
+class Sender[C: Sendable](Protocol):
     """What a link needs of the ``Caller`` that opened it, which documents the members."""
 
     id: str
@@ -42,7 +39,7 @@ class Sender(Protocol[C]):
     def on_closed(self, link: Link[C], reason: str) -> None: ...
 
 
-class Link(wire.Channel, Generic[C]):
+class Link[C: Sendable](wire.Channel):
     """A caller's connection to one worker: authenticates, sends calls, acknowledges replies.
 
     Attributes:

@@ -275,7 +275,7 @@ class Channel(ABC):
                 break
             try:
                 frame = _decode(unread[at + 4 : end])
-            except (msgspec.DecodeError, UnicodeError, RecursionError):
+            except msgspec.DecodeError, UnicodeError, RecursionError:
                 return self.close("it has sent a malformed frame")
             at = end
             self._on_frame(frame)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from quorate.client.core.one_shot_watches import parent_of
 from quorate.client.core.requests import Kind, Multi, Pinned, Request
@@ -29,7 +29,6 @@ from quorate.protocol.reconciling import Loss, read_losses
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import MULTI_END, REPLY_HEADER, STAT, ErrorCode, OpCode
 
-T = TypeVar("T")
 Parts = Sequence[Request[Any]]
 
 _SEQUENTIAL_MODES: Final = (2, 3, 6)
@@ -66,7 +65,7 @@ def owner_of(shards: ShardMap, request: Request[Any]) -> int:
     return shards.owner_of(routed_path(request))
 
 
-def copy_of(request: Request[T], due_ms: int | None) -> Request[T]:
+def copy_of[T](request: Request[T], due_ms: int | None) -> Request[T]:
     """Return an unsent copy of a request, with the deadline ``due_ms``."""
     part = (request.opcode, request.body)
     copy = Request(request.name, request.path, part, request.decode, request.kind)
@@ -221,7 +220,7 @@ def _losses(frame: bytes, at: int) -> list[Loss]:
     return read_losses(reader) if reader.at < reader.end else []
 
 
-def _request(
+def _request[T](
     name: str,
     path: str,
     part: tuple[int, bytes],

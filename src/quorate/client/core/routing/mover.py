@@ -103,7 +103,7 @@ class Mover:
             self._position = self._znodes = self._size_bytes = self._policy_version = 0
             self._staging = Staging(self._context, move, self._slice_bytes)
             return (yield from self._carry_out())
-        except (BadVersion, Conflict):  # another mover, or another change of the map, came first
+        except BadVersion, Conflict:  # another mover, or another change of the map, came first
             yield Pause(1 + self._context.rng.randrange(BUSY_MS))
             return ""
 
@@ -332,7 +332,7 @@ class Mover:
         return answer
 
 
-def _request(opcode: int, body: bytes, read: Callable[[Reader], T], kind: Kind) -> Request[T]:
+def _request[T](opcode: int, body: bytes, read: Callable[[Reader], T], kind: Kind) -> Request[T]:
     return Request("move", "", (opcode, body), lambda frame, at: read(Reader(frame, at)), kind)
 
 

@@ -134,7 +134,7 @@ class Context(Protocol):
         """Run a procedure that no caller waits for. Closing waits for it, briefly."""
 
 
-def ask(group: int, role: Role, request: Request[T]) -> Procedure[T]:
+def ask[T](group: int, role: Role, request: Request[T]) -> Procedure[T]:
     """Send one request; return its value, or raise its error."""
     (answer,) = yield [Send(group, role, request)]
     raise_if_failed(group, answer)

@@ -156,7 +156,7 @@ def _place(change: MapChange, asked: Reshard) -> Procedure[None]:
         due_ms = change.soon_ms(ASK_MS) if wire_path in context.shards.placed else None
         try:
             answer = yield from _pin(change, asked, due_ms)
-        except (TimedOut, Unreachable, ConnectionLost):
+        except TimedOut, Unreachable, ConnectionLost:
             if due_ms is None:
                 raise
             return

@@ -7,7 +7,7 @@ Reads of one client never go back in time, even across nodes, so neither do the 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from quorate.client.address import Duration
 from quorate.client.errors import AuthFailed, ClientClosed, NoNode, Unreachable
@@ -19,12 +19,11 @@ from quorate.protocol import recipe_layout as layout
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client
 
-T = TypeVar("T")
 
 _NO_VALUE = object()
 
 
-class Changes(Generic[T]):
+class Changes[T]:
     """An iterator over a value: now, and whenever it differs. It ends when the client is closed.
 
     Made by ``Client.follow``, ``Election.leaders`` and ``Members.changes``. It waits through

@@ -194,7 +194,7 @@ class Lock(Blocks):
                 hold = Hold(self._engine, contender)
                 if hold.is_sure:
                     return hold, contender
-            except (TimedOutUnreachable, AuthFailed):
+            except TimedOutUnreachable, AuthFailed:
                 raise
             except Unreachable as error:  # only without waiting, after ``request_timeout_ms``
                 raise TimedOutUnreachable(str(error)) from None
@@ -214,7 +214,7 @@ class Lock(Blocks):
         holders: list[Contender] = []
         try:
             holders = self._holders(contender)
-        except (TimedOutBefore, Unreachable):
+        except TimedOutBefore, Unreachable:
             if contender.wait:
                 return self._unreachable_error(contender)
         except QuorateError:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from quorate.consensus.study.paxos import synod
 from quorate.consensus.study.paxos.messages import Promise
-from quorate.consensus.study.paxos.synod import Proposal, Value
+from quorate.consensus.study.paxos.synod import Proposal
 
 
 class Found(NamedTuple):
@@ -38,7 +38,9 @@ def accepted_by(acceptor: int, promise: Promise, first: int) -> dict[int, Propos
     }
 
 
-def recover(first: int, majority: Sequence[Mapping[int, Proposal[Value]]]) -> list[Value | None]:
+def recover[Value](
+    first: int, majority: Sequence[Mapping[int, Proposal[Value]]]
+) -> list[Value | None]:
     """The value for each slot from ``first`` to the last one in use; None for a gap."""
     last = max((slot for accepted in majority for slot in accepted), default=0)
     values: list[Value | None] = []

@@ -13,12 +13,10 @@ Invariant (P2): if a value is chosen, every higher ballot proposes that value.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Generic, NamedTuple, TypeVar
-
-Value = TypeVar("Value")
+from typing import NamedTuple
 
 
-class Proposal(NamedTuple, Generic[Value]):
+class Proposal[Value](NamedTuple):
     """A value, and the ballot in which it was proposed."""
 
     ballot: int
@@ -38,7 +36,7 @@ def may_promise(promised: int, ballot: int) -> bool:
     return ballot > promised
 
 
-def binding_proposal(accepted: Iterable[Proposal[Value]]) -> Proposal[Value] | None:
+def binding_proposal[Value](accepted: Iterable[Proposal[Value]]) -> Proposal[Value] | None:
     """Phase 2a (P2c): of what a majority has accepted, the proposal whose value must be proposed.
 
     None: no value can have been chosen, and the proposer may take any.

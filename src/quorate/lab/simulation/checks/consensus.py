@@ -14,7 +14,7 @@ checked against what each primary was asked to broadcast.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 from zlib import crc32
 
 from quorate.consensus.engine import (
@@ -53,7 +53,6 @@ from quorate.lab.simulation.faults.ambush import (
 )
 from quorate.lab.simulation.properties import Finding, safety
 
-_T = TypeVar("_T")
 FIG_3 = "Raft Fig. 3"
 ZAB = "ZAB §II"
 
@@ -419,7 +418,7 @@ class EngineChecker:
         return None
 
 
-def _with_epoch(table: dict[int, _T], epoch: int, value: _T) -> dict[int, _T]:
+def _with_epoch[T](table: dict[int, T], epoch: int, value: T) -> dict[int, T]:
     """The table with one more row; an old election may be won after a later one."""
     return dict(sorted({**table, epoch: value}.items()))
 

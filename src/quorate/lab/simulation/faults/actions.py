@@ -137,7 +137,7 @@ def _quality_value(default: Any, text: str) -> Any:
         if isinstance(default, bool):
             return {"yes": True, "no": False}[text]
         return type(default)(text)
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise ValueError(f"{text!r} is not a value like {default!r}") from None
 
 

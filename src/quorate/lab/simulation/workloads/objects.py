@@ -213,7 +213,7 @@ class ObjectsWorkload(ProgramWorkload):
         except OutcomeUnknown:
             self._counts["unknown"] += 1
             told = await self._withdrawal(process, self._open[task])
-        except (asyncio.CancelledError, TimeoutError):
+        except asyncio.CancelledError, TimeoutError:
             # Once a node has answered the withdrawal, a command that happened returns its result.
             call = self._open[task]
             is_decided = call.parked and call.parked.answer
