@@ -196,6 +196,12 @@ def test_a_directory_that_is_looked_at_cannot_be_changed(tmp_path):
     assert [path.name for path in tmp_path.iterdir()] == ["wal.q"]
 
 
+@pytest.fixture
+def has_rwf_dsync(monkeypatch):
+    """A Python that was built against an old C library lacks the flag."""
+    monkeypatch.setattr(real_disk, "_HAS_WRITE_THROUGH", True)
+
+
 def refuse_write_through(monkeypatch, code):
     """Make ``pwritev`` fail; return the list of the calls to it and to ``fdatasync``."""
     calls = []
@@ -210,6 +216,7 @@ def refuse_write_through(monkeypatch, code):
 
 
 @pytest.mark.parametrize("code", [errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM])
+@pytest.mark.usefixtures("has_rwf_dsync")
 def test_without_rwf_dsync_every_write_is_synced_separately(tmp_path, monkeypatch, code):
     """The flag is tried once."""
     with (tmp_path / "wal").open("wb") as opened:
@@ -222,6 +229,7 @@ def test_without_rwf_dsync_every_write_is_synced_separately(tmp_path, monkeypatc
 
 
 @pytest.mark.parametrize(("code", "has_worked"), [(errno.EIO, False), (errno.EINVAL, True)])
+@pytest.mark.usefixtures("has_rwf_dsync")
 def test_a_failed_durable_write_is_not_tried_again(tmp_path, monkeypatch, code, has_worked):
     """A second sync could succeed although the kernel has dropped the pages."""
     with (tmp_path / "wal").open("wb") as opened:
