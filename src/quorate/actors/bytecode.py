@@ -27,7 +27,6 @@ _MAKES: Final = ("BUILD_", "BINARY_OP", "BINARY_SLICE", "END_FOR")
 _OPERANDS_MAX: Final = 4
 _VARIABLES: Final = re.compile("(LOAD|STORE)_(?:FAST|DEREF)")
 _SUSPENDS: Final = frozenset({"GET_AWAITABLE", "GET_ANEXT"})
-_ATTRIBUTES: Final = ("LOAD_ATTR", "LOAD_METHOD")
 _OPERATORS: Final = ("getitem", "iter", "len", "contains", "bool", "str", "call", "getattr")
 _READS: Final = (
     *("LOAD_FAST", "LOAD_ATTR", "BUILD_TUPLE", "RETURN_"),
@@ -86,7 +85,7 @@ def _attributes_of_arguments(codes: list[CodeType]) -> list[str]:
         second.argval
         for code in codes
         for first, second in pairwise(_instructions(code))
-        if second.opname in _ATTRIBUTES and first.argrepr.rpartition(" ")[2] in arguments
+        if second.opname == "LOAD_ATTR" and first.argrepr.rpartition(" ")[2] in arguments
     ]
 
 
@@ -106,7 +105,7 @@ def called_names(codes: list[CodeType]) -> frozenset[str]:
     """The attributes that some code reads, except those of ``self`` and of its fields."""
     names, is_own = set(), False
     for each in (it for code in codes for it in _instructions(code)):
-        if each.opname not in _ATTRIBUTES:
+        if each.opname != "LOAD_ATTR":
             is_own = each.argrepr.rpartition(" ")[2] == "self"
         elif is_own:
             is_own = not each.argval.startswith("_")  # which may be a handle
@@ -129,7 +128,7 @@ def changed_paths(code: CodeType, mutators: frozenset[str]) -> frozenset[Path]:
         name, value = each.opname, each.argval
         stack[:0] = [None] * (_OPERANDS_MAX - len(stack))
         top, size = stack[-1], len(stack) + dis.stack_effect(each.opcode, each.arg, jump=False)
-        if actions := _VARIABLES.findall(name):  # 3.13 has instructions for two at once
+        if actions := _VARIABLES.findall(name):  # some instructions are for two at once
             for action, it in zip(actions, value if type(value) is tuple else [value], strict=True):
                 if action == "LOAD":
                     stack.append(variables.get(it))
@@ -139,18 +138,18 @@ def changed_paths(code: CodeType, mutators: frozenset[str]) -> frozenset[Path]:
             changed.add((*top, value))
         elif name in ("STORE_SUBSCR", "DELETE_SUBSCR", "STORE_SLICE"):
             changed.add(stack[-3 if name == "STORE_SLICE" else -2])
-        elif name in _ATTRIBUTES and top is not None:
+        elif name == "LOAD_ATTR" and top is not None:
             changed.add(top if value in mutators else None)
             stack[-1] = None if value.endswith("copy") else (*top, value)
         elif name == "COPY" and value <= len(stack):
             stack.append(stack[-value])
         elif name == "SWAP" and value <= len(stack):
             stack[-1], stack[-value] = stack[-value], top
-        filler = top if name in ("FOR_ITER", "UNPACK_SEQUENCE") else None
+        filler = top if name in ("GET_ITER", "FOR_ITER", "UNPACK_SEQUENCE") else None
         stack = (stack + [filler] * (size - len(stack)))[: max(size, 0)]
-        if name.startswith(_MAKES) and each.argrepr != "[]":  # which is a subscript in 3.14
+        if name.startswith(_MAKES) and each.argrepr != "[]":  # which is a subscript
             stack[-1:] = [None]
-        if name == "BUILD_SLICE" and following.opname == "BINARY_SUBSCR":
+        if following.argrepr == "[]" and (name == "BUILD_SLICE" or type(value) is slice):
             stack[-2:] = [None, None]
         if following.argrepr in ("+=", "|=") and stack[-2:-1] == [()] and "LOAD_" not in name:
             changed.add(())
