@@ -33,6 +33,7 @@ from quorate.client.log import work_logger
 from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.run import Run, RunHold, post
 from quorate.errors import UsageError
+from quorate.tracebacks import described
 
 Work: TypeAlias = Callable[[Run], object]
 Awaiting: TypeAlias = Coroutine[Any, Any, BaseException | None]
@@ -219,7 +220,7 @@ def _first_of(error: BaseException) -> BaseException:
 def _text_of(error: BaseException) -> str:
     first = _first_of(error)
     named = [each for each in (first, first.__cause__) if each is not None]
-    return ", caused by ".join("".join(traceback.format_exception_only(it)).strip() for it in named)
+    return ", caused by ".join(described(it, traceback.format_exception_only) for it in named)
 
 
 def _place_of(error: BaseException) -> str:
@@ -239,7 +240,7 @@ async def await_work(result: Awaitable[object], hold: RunHold) -> BaseException 
     hold.on_lost(lambda: calls.is_open and task.cancel("the hold was lost"))
     try:
         await result
-    except (KeyboardInterrupt, GeneratorExit):  # the program is ending
+    except KeyboardInterrupt, GeneratorExit:  # the program is ending
         raise
     except BaseException as error:
         failure = error

@@ -13,6 +13,7 @@ from quorate.objects.active import ActiveClass
 from quorate.objects.throttle import Throttle
 from quorate.objects.timers import Timers
 from quorate.objects.wire import PARKED, failed, method_of
+from quorate.tracebacks import described
 
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
@@ -210,8 +211,8 @@ class Host:
         is_bug = answer != PARKED and not instance.history.kind.is_deliberate(error)
         if is_bug and [each[0] for each in self.reports.copy()].count("call_failed") < FAILURES_MAX:
             frames = error.__traceback__.tb_next if error.__traceback__ is not None else None
-            text = "".join(format_exception(type(error), error, frames, limit=-5))
-            self.report("call_failed", instance, path, call, error=text[-4_000:].rstrip())
+            text = described(error, lambda it: format_exception(type(it), it, frames, limit=-5))
+            self.report("call_failed", instance, path, call, error=text[-4_000:])
 
     def report(self, event: str, instance: Any, path: bytes, call: bytes, **more: str) -> None:
         """Queue an event about a call for the node to log."""

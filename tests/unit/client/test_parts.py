@@ -272,6 +272,7 @@ print(*sorted({name.split(".")[1] for name in sys.modules if name.startswith("qu
         "printable",
         "protocol",
         "stop_signals",
+        "tracebacks",
         "transports",
         "user_files",
     ]
