@@ -11,8 +11,10 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from importlib import import_module
+from types import FrameType
 from typing import Any, Final, TypeVar
 
+from quorate.client.frame_traps import raise_in_frames
 from quorate.late_imports import late_import
 
 T = TypeVar("T")
@@ -24,10 +26,7 @@ _RETRY_SECONDS: Final = 0.005
 _LOCKING: Final = frozenset({"importlib", "logging", "queue", "threading"})
 """An exception between two instructions of these modules can leave a lock held for ever."""
 _WAITING: Final = frozenset({"wait", "join", "flush"})
-"""Their functions that clean up after an exception in the call in which they block.
-
-Before Python 3.13 ``Thread.join`` blocks in another one, which would mark a living thread as ended.
-"""
+"""Their functions that clean up after an exception in the call in which they block."""
 
 
 class Cancellable:
@@ -80,13 +79,23 @@ class Cancellable:
         with late_import():
             ctypes = import_module("ctypes")
         thread, error = ctypes.c_ulong(ident), ctypes.py_object(asyncio.CancelledError)
-        if (frame := sys._current_frames().get(ident)) is None:  # noqa: SLF001 - it is documented
+        if (frame := self._safe_frame(ident)) is None:
             return False
-        before, self._seen = self._seen, (frame.f_code, frame.f_lasti)
-        is_waiting = frame.f_code.co_name in _WAITING and before == self._seen
-        if not is_waiting and str(frame.f_globals.get("__name__")).split(".")[0] in _LOCKING:
+        # In its caller, if the frame is about to return from a block.
+        frames = [it for it in (frame, frame.f_back) if it and (it is frame or not _is_locking(it))]
+        if raise_in_frames(frames, asyncio.CancelledError, _RETRY_SECONDS):
+            return True
+        if self._safe_frame(ident) is None:  # the thread may have moved on
             return False
         return bool(ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, error))
+
+    def _safe_frame(self, ident: int) -> FrameType | None:
+        """The frame in which a thread stands, unless an exception there could leave a lock held."""
+        if (frame := sys._current_frames().get(ident)) is None:  # noqa: SLF001 - it is documented
+            return None
+        before, self._seen = self._seen, (frame.f_code, frame.f_lasti)
+        is_waiting = frame.f_code.co_name in _WAITING and before == self._seen
+        return frame if is_waiting or not _is_locking(frame) else None
 
     def _raise_in_greenlet(self, gevent: Any, greenlet: Any) -> bool:
         def throw() -> None:
@@ -97,7 +106,11 @@ class Cancellable:
         return True
 
 
-def run_on_new_loop(coroutine: Coroutine[Any, Any, T]) -> T:
+def _is_locking(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).split(".")[0] in _LOCKING
+
+
+def run_on_new_loop[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """``asyncio.run``; under gevent in a real thread, since greenlets share a running loop."""
     if _gevent() is None:
         return asyncio.run(coroutine)

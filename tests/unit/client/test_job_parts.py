@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 
 import quorate
-from quorate.client import job_threads
+from quorate.client import job_threads, job_work
 from quorate.client.core.agenda import Agenda
 from quorate.client.schedule import Every, schedule_of
 from quorate.protocol.job_record import JobRecord, Occurrence
@@ -143,7 +143,34 @@ def test_a_time_limit_is_not_raised_within_logging(monkeypatch):
         call.cancel()  # even before the call has begun
         with pytest.raises(asyncio.CancelledError) as caught:
             call.call(work)
-        assert "logging" not in str(caught.traceback[-1].path)
+        frames = [it for it in caught.traceback if it.name != "_on_instruction"]
+        assert "logging" not in str(frames[-1].path)
+
+
+@pytest.mark.parametrize("returns", [False, True])
+def test_a_time_limit_does_not_skip_the_release_of_a_semaphore(monkeypatch, returns):
+    """The thread stands after the last call of the block, where it has lost the GIL."""
+    monkeypatch.setattr(job_threads, "GRACE_SECONDS", 0)
+    semaphore = threading.Semaphore()
+
+    def step():
+        with semaphore:
+            if returns:
+                return sum(range(100_000))
+            sum(range(100_000))
+        return None
+
+    def work():
+        while True:
+            step()
+
+    for _ in range(5):
+        call = job_threads.Cancellable()
+        call.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            call.call(work)
+        assert semaphore.acquire(blocking=False)
+        semaphore.release()
 
 
 def test_a_time_limit_does_not_end_the_wait_for_a_living_thread(monkeypatch):
@@ -164,3 +191,10 @@ def test_a_call_that_has_ended_is_freed_without_the_collector():
     """A job with a time limit makes one for each run."""
     with leaving_no_cycles():
         assert job_threads.Cancellable().call(lambda: 7) == 7
+
+
+def test_an_error_that_python_cannot_describe_is_recorded_by_its_class():
+    """``traceback`` fails when it looks for a name that resembles one with a lone surrogate."""
+    with pytest.raises(AttributeError) as caught:
+        getattr(Agenda, "\ud800")
+    assert job_work._text_of(caught.value).startswith("AttributeError")
