@@ -107,7 +107,9 @@ class Cancellable:
 
 
 def _is_locking(frame: FrameType) -> bool:
-    return str(frame.f_globals.get("__name__")).split(".")[0] in _LOCKING
+    """An exception from a trap's own frames would arrive at any instruction of the work."""
+    module = str(frame.f_globals.get("__name__"))
+    return module == raise_in_frames.__module__ or module.split(".", maxsplit=1)[0] in _LOCKING
 
 
 def run_on_new_loop[T](coroutine: Coroutine[Any, Any, T]) -> T:

@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 
 import quorate
-from quorate.client import job_threads, job_work
+from quorate.client import frame_traps, job_threads, job_work
 from quorate.client.core.agenda import Agenda
 from quorate.client.schedule import Every, schedule_of
 from quorate.protocol.job_record import JobRecord, Occurrence
@@ -198,3 +198,17 @@ def test_an_error_that_python_cannot_describe_is_recorded_by_its_class():
     with pytest.raises(AttributeError) as caught:
         getattr(Agenda, "\ud800")
     assert job_work._text_of(caught.value).startswith("AttributeError")
+
+
+def test_a_time_limit_is_not_raised_within_a_trap(monkeypatch):
+    """From there it would arrive at any instruction, such as the one before a lock's release."""
+    call, found = job_threads.Cancellable(), []
+
+    class Trap:
+        def is_in_block(self, _):
+            monkeypatch.setattr(sys, "_current_frames", {1: sys._getframe(1)}.copy)
+            found.append(call._safe_frame(1))
+
+    frame_traps._TRAPS[sys._getframe()] = Trap()
+    frame_traps._on_instruction(None, 0)
+    assert found == [None]
