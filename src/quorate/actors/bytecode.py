@@ -19,6 +19,7 @@ MUTATORS: Final = frozenset(
         *("append", "appendleft", "extend", "extendleft", "insert", "add", "update", "setdefault"),
         *("pop", "popleft", "popitem", "remove", "discard", "clear", "subtract"),
         *("sort", "reverse", "rotate", "move_to_end", "difference_update", "intersection_update"),
+        *("resize", "take_bytes"),
     }
 )
 """The methods that change a container."""

@@ -13,6 +13,7 @@ import importlib.util
 import pkgutil
 import sys
 import sysconfig
+import types
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
@@ -71,7 +72,7 @@ def code_of(cls: type) -> Code:
     A class that was imported from a node's stored copy gets the fingerprint of its original.
 
     Raises:
-        InvalidClass: the class has no source.
+        InvalidClass: the class has no source, or imports its own modules with ``lazy``.
     """
     module = sys.modules.get(cls.__module__) or ModuleType(cls.__module__)
     # A module from ``kept/importing.py`` refers to an object with the interface of ``_Project``.
@@ -83,10 +84,49 @@ def code_of(cls: type) -> Code:
             "define it in a .py file"
         )
     files, libraries = _closure(first, project.find)
-    found = [module, *(project.imported(file) for file in files)]
-    modules = tuple(dict.fromkeys(each for each in found if each is not None))
+    is_copy = not isinstance(project, _Project)
+    if not is_copy:
+        _refuse_lazy_imports(cls, files)
+    modules: tuple[ModuleType, ...] = ()
+    while True:  # a lazy import may bring in further files
+        found = [module, *(project.imported(file) for file in files)]
+        known, modules = modules, tuple(dict.fromkeys(each for each in found if each is not None))
+        if is_copy or modules == known:
+            break
+        _finish_lazy_imports(modules, files)
     texts = {file.path: file.text for file in files}
     return Code(fingerprint_of(cls.__qualname__, files, {}), files, texts, modules, libraries, {})
+
+
+def _refuse_lazy_imports(cls: type, files: tuple[OwnFile, ...]) -> None:
+    """A stored copy imports its files at once, which fails if only laziness resolves a cycle."""
+    names = {file.name for file in files if not is_shipped(file.name)}
+    for file in files:
+        if b"lazy" not in file.text:
+            continue
+        for node in _nodes(file.text):
+            if getattr(node, "is_lazy", False) and any(
+                not names.isdisjoint(with_parents(each))
+                for each in _imported_by(node, file.name, is_package=file.is_package)
+            ):
+                raise InvalidClass(
+                    f"{cls.__name__} cannot be replicated: {file.path}:{node.lineno} imports one "
+                    "of your own modules lazily; remove `lazy` there"
+                )
+
+
+def _finish_lazy_imports(modules: Iterable[ModuleType], files: Iterable[OwnFile]) -> None:
+    """The checks, the meter and the stored constants all read the modules' globals."""
+    lazy = getattr(types, "LazyImportType", None)  # the playground has Python 3.14
+    for module in modules:
+        for name, value in list(vars(module).items()):
+            if type(value) is lazy:
+                with suppress(ImportError):  # a call that uses the name gets this error
+                    vars(module)[name] = value.resolve()
+    for file in files:  # ``import a.b`` resolves only ``a``
+        if file.name in getattr(sys, "lazy_modules", ()):
+            with suppress(ImportError):
+                importlib.import_module(file.name)
 
 
 def fingerprint_of(qualname: str, files: Iterable[OwnFile], constants: Mapping[str, bytes]) -> int:
@@ -134,24 +174,32 @@ def absolute(name: str, level: int, importer: str, *, is_package: bool) -> str:
 @lru_cache(maxsize=4096)
 def _imports(name: str, text: bytes, *, is_package: bool) -> frozenset[str]:
     """Every name in the import statements of a file that may be a module."""
-    try:
-        nodes = list(ast.walk(ast.parse(text)))
-    except SyntaxError, ValueError:  # importing it fails, here as in a kept copy
-        return frozenset()
-    names: set[str] = set()
+    nodes, names = _nodes(text), set[str]()
     for node in nodes:
-        if isinstance(node, ast.Import):
-            names.update(alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
-            if base := absolute(node.module or "", node.level, name, is_package=is_package):
-                names.update(f"{base}.{alias.name}" for alias in node.names)
-        elif is_package and isinstance(node, ast.Assign) and _is_all(node.targets[0]):
+        names.update(_imported_by(node, name, is_package=is_package))
+        if is_package and isinstance(node, ast.Assign) and _is_all(node.targets[0]):
             # ``import *`` imports the modules that it lists.
             listed = (each.value for each in ast.walk(node) if isinstance(each, ast.Constant))
             names.update(f"{name}.{each}" for each in listed if isinstance(each, str))
     if SHIPPED in names:
         names.update(f"{SHIPPED}.{each.attr}" for each in nodes if isinstance(each, ast.Attribute))
     return frozenset(names).union(*map(_shipped_homes, names))
+
+
+def _nodes(text: bytes) -> list[Any]:
+    try:
+        return list(ast.walk(ast.parse(text)))
+    except SyntaxError, ValueError:  # importing it fails, here as in a kept copy
+        return []
+
+
+def _imported_by(node: ast.AST, importer: str, *, is_package: bool) -> list[str]:
+    if isinstance(node, ast.Import):
+        return [alias.name for alias in node.names]
+    if isinstance(node, ast.ImportFrom):
+        base = absolute(node.module or "", node.level, importer, is_package=is_package)
+        return [f"{base}.{alias.name}" for alias in node.names if base]
+    return []
 
 
 def _is_all(target: ast.expr) -> bool:

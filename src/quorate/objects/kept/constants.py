@@ -17,10 +17,11 @@ from enum import Enum, Flag
 from functools import lru_cache, partial
 from hashlib import blake2b
 from logging import Logger
-from types import FunctionType, MappingProxyType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any, Final, get_args
 
 from quorate.objects.kept.statements import Dotted, Statement, computed, definitions
+from quorate.objects.mappings import MAPPINGS
 from quorate.objects.own_files import Code, OwnFile, fingerprint_of
 from quorate.objects.source import constant_of
 from quorate.objects.values.format import SCALARS, decode, encode
@@ -76,7 +77,7 @@ class ConstantEncoder:
                 continue
             seen[id(it)] = it
             yield it
-            if issubclass(kind, (dict, MappingProxyType)):
+            if issubclass(kind, MAPPINGS):
                 pending += [*it, *it.values(), it.default_factory if kind is defaultdict else None]
             elif issubclass(kind, _COLLECTIONS):
                 pending += it

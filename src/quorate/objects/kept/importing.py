@@ -166,6 +166,8 @@ class _Copy:
         self._trees = trees
         self._modules: dict[str, ModuleType] = {}
         self._builtins = {**vars(builtins), "__import__": self._import, PUT_BACK: self._put_back}
+        # A lazy import would find the present module of that name in ``sys.modules``.
+        self._builtins["__lazy_import__"] = lambda *arguments: self._import(*arguments[:5])
         self._values = ConstantEncoder({self._key(name): it for name, it in self._files.items()})
 
     def _key(self, name: str) -> str:

@@ -14,11 +14,12 @@ import warnings
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from types import CodeType, FunctionType, MappingProxyType, MethodType, ModuleType, SimpleNamespace
+from types import CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Final
 
 from quorate.errors import InvalidClass
 from quorate.objects.context import HERE
+from quorate.objects.mappings import MAPPINGS, items_of
 from quorate.objects.metering import kinds
 from quorate.objects.metering.rewrite import MARK, mark_of, rewritten
 from quorate.objects.metering.syntax import Function
@@ -211,8 +212,8 @@ class _Search:
         kind = type(value)
         for base in kind.__mro__:
             yield from (getattr(value, name) for name in _PARTS.get(base, ()))
-        if issubclass(kind, (dict, MappingProxyType)):
-            yield from list(value.items() if kind is MappingProxyType else dict.items(value))
+        if issubclass(kind, MAPPINGS):
+            yield from items_of(value)
         elif (base := kinds.builtin_base(kind)) in (list, tuple, set, frozenset, deque):
             yield from list(base.__iter__(value))
         if kind.__module__ in ("typing", "types") and kind is not SimpleNamespace:

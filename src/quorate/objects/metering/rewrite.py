@@ -430,6 +430,8 @@ class _MeteringCopier(_PlainCopier):
             True,
         )
         new = self.children(node, generators=[])
+        if isinstance(node, ast.DictComp) and node.value is None:  # {**each for ...}
+            new.key = placed(self.hook("charge_items", new.key), node.key)
         for loop in reversed(node.generators):
             target, tests = self.visit(loop.target), self.visit(loop.ifs)
             steps = ast.Constant(-(-self.weight // _STEP))

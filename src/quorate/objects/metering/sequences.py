@@ -144,6 +144,12 @@ def _splice(meter: Meter, it: Any, where: slice, change: Callable[[], None]) -> 
         meter.log.append((base.__setitem__, it, slice(start, end), old))
 
 
+def _resize(meter: Meter, method: Any, size: Any, /) -> None:
+    size = index(size)
+    meter.charge(max(0, size) >> 6)
+    meter.mark_opaque(method)(size)
+
+
 def _rotate(meter: Meter, method: Any, count: Any = 1, /) -> None:
     it, base = receiver(meter, method)
     count = index(count)
@@ -227,7 +233,7 @@ _SEQUENCE: Final[dict[str, Rule]] = {
 }
 METHODS: Final[dict[type, dict[str, Rule]]] = {
     list: _SEQUENCE | {"append": _append_to_list, "sort": _sort},
-    bytearray: _SEQUENCE,
+    bytearray: _SEQUENCE | {"resize": _resize},
     deque: _SEQUENCE
     | {"appendleft": _append, "extendleft": _extend, "popleft": _pop, "rotate": _rotate},
 }

@@ -13,9 +13,10 @@ from collections.abc import Iterable
 from enum import Enum
 from hashlib import blake2b
 from logging import Logger, RootLogger
-from types import FunctionType, MappingProxyType, SimpleNamespace
+from types import FunctionType, SimpleNamespace
 from typing import Any, Final
 
+from quorate.objects.mappings import MAPPINGS, items_of
 from quorate.objects.values import format as f
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, Unfit
 from quorate.objects.values.keys import Keys
@@ -103,8 +104,8 @@ class _Finder:
             return [*_numbered(it.__defaults__ or ()), *(it.__kwdefaults__ or {}).items()]
         if issubclass(kind, Enum):
             return _named(vars(it) | {"value": it._value_})
-        if issubclass(kind, dict) or kind is MappingProxyType:
-            items = list(it.items() if kind is MappingProxyType else dict.items(it))
+        if issubclass(kind, MAPPINGS):
+            items = items_of(it)
             values = [(_step(key, at), each) for at, (key, each) in enumerate(items)]
             return [*values, *_numbered([key for key, _ in items], "key ")]
         if kind in (set, frozenset):
