@@ -54,8 +54,7 @@ class Interruption:
         self._has_cancelled = self._has_failed = self.was_sure_at_exit = False
         self._hold, self._calls = hold, ExecutorCalls()
         self._running: asyncio.Future[None] | None = None
-        # Always from the event loop: Python 3.11 cannot take back a task's cancellation of itself.
-        hold.on_lost(self._cancel)
+        hold.on_lost(self._cancel)  # always called from the event loop
 
     def _cancel(self) -> None:
         if self._task is not None:

@@ -67,7 +67,7 @@ class Due(IntEnum):
 Pending: TypeAlias = tuple[Due, FrameKind, bytes, int]
 """What it waits for, its kind, its frames, and its arrival time (APPLY) or token (others)."""
 
-# Enum member lookup is slow in Python 3.11, and every request uses these.
+# A constant is quicker than an enum member, and every request uses these.
 _APPLY: Final = Due.APPLY
 _ANSWER: Final = Due.ANSWER
 _FRESH: Final = Due.FRESH

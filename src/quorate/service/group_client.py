@@ -24,7 +24,7 @@ from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.service.client import LOGGED, Client, Due, RequestHandler
 from quorate.tree.tree import Tree
 
-# Enum member lookup is slow in Python 3.11, and every request uses these.
+# A constant is quicker than an enum member, and every request uses these.
 _READ: Final = FrameKind.READ
 
 _ERROR_AT: Final = 16

@@ -24,7 +24,7 @@ from quorate.service.submissions import Submissions
 from quorate.tree.parking import RUNNER
 from quorate.tree.tree import Tree
 
-_CLOSE: Final = FrameKind.CLOSE  # enum member lookup is slow in Python 3.11
+_CLOSE: Final = FrameKind.CLOSE  # quicker than the enum member
 
 
 class ParkingStateMachine:

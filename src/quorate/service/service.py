@@ -52,7 +52,7 @@ _FRAME_WORK: Final = REQUEST_WORK // 4
 """To find a request in a chunk, and to queue it."""
 
 _BEFORE_SESSION: Final = frozenset({FrameKind.CONNECT, FrameKind.WORD, FrameKind.BROKEN})
-# Enum member lookup is slow in Python 3.11, and every request uses these.
+# A constant is quicker than an enum member, and every request uses these.
 _READ: Final = FrameKind.READ
 _PING: Final = FrameKind.PING
 _AUTH: Final = FrameKind.AUTH

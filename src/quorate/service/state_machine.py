@@ -52,7 +52,7 @@ from quorate.tree.tree import Tree
 
 _FRAMES_HEAD_BYTES: Final = FRAMES_HEAD.size
 _frames_head_at: Final = FRAMES_HEAD.unpack_from
-_CLOSE: Final = FrameKind.CLOSE  # enum member lookup is slow in Python 3.11
+_CLOSE: Final = FrameKind.CLOSE  # quicker than the enum member
 
 
 class TreeStateMachine:

@@ -8,7 +8,7 @@ alike.
 ``with_reply`` is false when the client is on another node. Then no reply is built; nothing else may
 depend on it.
 
-Budget on CPython 3.11, reply included: setData 2 us, create 4 us. To meet it, setData, create and
+Budget, reply included: setData 2 us, create 4 us. To meet it, setData, create and
 delete are unpacked by hand instead of through ``jute.Reader``.
 """
 

@@ -77,7 +77,7 @@ class Workers:
     def cancel(self, futures: Collection[Future[str]]) -> None:
         """Cancel the batches that wait, and give the others a moment to see the stop file."""
         if isinstance(self.executor, ProcessPoolExecutor):
-            # All its tasks see the file. If Ctrl-C has ended its workers, Python 3.11 would print
+            # All its tasks see the file. If Ctrl-C has ended its workers, Python may print
             # a traceback for a cancelled future.
             wait(futures, _CANCEL_SECONDS)
         wait([future for future in futures if not future.cancel()], _CANCEL_SECONDS)
@@ -85,7 +85,7 @@ class Workers:
     def close(self) -> None:
         """Shut the executor down; for its owner."""
         # Python waits for a process pool at exit anyway. If the pool is just ending by then,
-        # Python 3.11 writes to its closed pipe, and prints a traceback.
+        # Python may write to its closed pipe, and print a traceback.
         self.executor.shutdown(wait=isinstance(self.executor, ProcessPoolExecutor))
 
 
