@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+from annotationlib import Format
 from collections import deque
 from functools import cached_property, lru_cache
 from types import CodeType
@@ -185,14 +186,19 @@ def calendar_of(cron: str, zone: str) -> Schedule:
     return schedule_of(None, cron, zone)
 
 
+def _annotated(cls: type) -> list[str]:
+    """The names that the body of this class annotates."""
+    return list(inspect.get_annotations(cls, format=Format.FORWARDREF))
+
+
 def _layout_of(cls: type, name: str) -> Layout:
-    if "__dataclass_fields__" not in vars(cls) and vars(cls).get("__annotations__"):
+    if "__dataclass_fields__" not in vars(cls) and _annotated(cls):
         raise InvalidClass(f"{cls.__name__} declares fields, so put @dataclass above it")
     if not dataclasses.is_dataclass(cls):
         raise InvalidClass(
             f"an actor's state is its fields, so put @dataclass above {cls.__name__}"
         )
-    annotated = {name for base in cls.__mro__ for name in vars(base).get("__annotations__", ())}
+    annotated = {name for base in cls.__mro__ for name in _annotated(base)}
     for key, value in inspect.getmembers_static(cls):
         is_variable = key[0] != "_" and not key.isupper() and key not in annotated
         if is_variable and isinstance(value, (list, dict, set, deque)):

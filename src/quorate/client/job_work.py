@@ -13,6 +13,7 @@ import os
 import threading
 import traceback
 from abc import ABC, abstractmethod
+from annotationlib import Format
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import Context, copy_context
 from datetime import timedelta, timezone
@@ -57,7 +58,7 @@ def check_work(work: object) -> None:
         if inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each):
             raise UsageError(f"work must not `yield`, or its body never runs: {work!r}")
     try:
-        inspect.signature(work, follow_wrapped=False).bind(None)
+        inspect.signature(work, follow_wrapped=False, annotation_format=Format.STRING).bind(None)
     except TypeError as error:
         raise UsageError(f"work is called with one argument, the run: {work!r}: {error}") from None
     except ValueError:  # a built-in without a signature

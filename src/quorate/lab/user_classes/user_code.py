@@ -7,6 +7,7 @@ import dis
 import inspect
 import linecache
 import sys
+from annotationlib import Format
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
@@ -143,7 +144,9 @@ def _places(owner: Any) -> Iterator[tuple[str, str, Any]]:
                 yield f"the class attribute {owner.__name__}.{name}", name, value
         return
     code, at = owner.__code__, _titled(owner)
-    for name, parameter in inspect.signature(owner).parameters.items():
+    for name, parameter in inspect.signature(
+        owner, annotation_format=Format.STRING
+    ).parameters.items():
         yield f"the mutable default of `{name}` in {at}", name, parameter.default
     for name, cell in zip(code.co_freevars, owner.__closure__ or (), strict=True):
         with suppress(ValueError):  # not assigned yet

@@ -13,6 +13,7 @@ import re
 import sys
 import types
 import typing
+from annotationlib import Format
 from collections import Counter, OrderedDict, abc, defaultdict
 from collections.abc import Iterator, Sequence
 from datetime import timezone, tzinfo
@@ -232,7 +233,8 @@ def _hints_without_private(cls: type) -> dict[str, Any]:
     """Evaluate public annotations only: private ones may need ``TYPE_CHECKING`` imports."""
     found: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
-        own = {k: v for k, v in inspect.get_annotations(base).items() if k[0] != "_"}
+        written = inspect.get_annotations(base, format=Format.FORWARDREF)
+        own = {k: v for k, v in written.items() if k[0] != "_"}
         scope = {**vars(base), **getattr(sys.modules.get(base.__module__), "__dict__", {})}
         stand_in = type(base.__name__, (), {"__annotations__": own})
         found |= get_type_hints(stand_in, scope, include_extras=True)
@@ -413,7 +415,7 @@ class Builder:
             kind != RECORD or is_known or is_declared(cls) or self._catalog.is_own(cls)
         ):
             shown = getattr(cls, "__name__", None) or str(cls)
-            advice = "use built-in values, dataclasses, and classes from the same files"
+            advice = "use dict, list, set, dataclasses, and classes from the same files"
             raise InvalidClass(f"{where}: {shown} cannot be encoded; {advice}")
         record = self._catalog.add(cls, UrlRecord if is_url else Record)
         self._allows_any |= record.is_plain
