@@ -10,8 +10,10 @@ import copy
 import dataclasses
 import functools
 import importlib.util
+import io
 import linecache
 import logging
+import pickle
 import sys
 import traceback
 from collections import defaultdict, deque
@@ -19,7 +21,7 @@ from datetime import date, timedelta
 from decimal import Decimal
 from enum import Enum, EnumType
 from pathlib import Path, PurePath
-from types import ModuleType, UnionType
+from types import FunctionType, ModuleType, UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from quorate import NotYet
@@ -134,6 +136,24 @@ def is_expected(outcome: str, expected: str) -> bool:
     return outcome == expected or (is_brief and outcome.startswith(expected + " "))
 
 
+def _with_twins(value: Any, twins: dict[int, Any]) -> Any:
+    """A deep copy with some objects replaced, by their ids. ``deepcopy`` replaces no class."""
+    file, kept = io.BytesIO(), []
+
+    def number_of(it: Any) -> int | None:
+        if id(it) not in twins and not isinstance(it, type | FunctionType):
+            return None
+        kept.append(twins.get(id(it), it))
+        return len(kept) - 1
+
+    writer = pickle.Pickler(file)
+    writer.persistent_id = number_of
+    writer.dump(value)
+    reader = pickle.Unpickler(io.BytesIO(file.getvalue()))
+    reader.persistent_load = kept.__getitem__
+    return reader.load()
+
+
 class Plain:
     """An object with its parked calls.
 
@@ -204,7 +224,7 @@ class Plain:
                 twins[id(each)] = new[name]
                 if isinstance(each, type) and issubclass(each, Enum):
                     twins.update({id(member): new[name][member.name] for member in each})
-        kept = copy.deepcopy(attributes(self.it), twins) if self.exists else {}
+        kept = _with_twins(attributes(self.it), twins) if self.exists else {}
         self.cls, self.it = cls, cls()
         for name in attributes(self.it).keys() & kept.keys():
             setattr(self.it, name, kept[name])
