@@ -26,6 +26,7 @@ from typing import (
     NamedTuple,
     NoReturn,
     Self,
+    TypeAliasType,
     TypeVar,
     get_args,
     get_origin,
@@ -66,6 +67,10 @@ class Shape(NamedTuple):
 def shape_of(annotation: Any, field: str) -> Shape:
     """Read an annotation; raises ``InvalidClass`` unless it names a lattice."""
     kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if isinstance(kind, TypeAliasType):
+        value, given = kind.__value__, dict(zip(kind.__type_params__, arguments, strict=False))
+        wanted = tuple(given.get(each, Any) for each in getattr(value, "__parameters__", ()))
+        return shape_of(value[wanted] if given and wanted else value, field)
     if kind not in (Flag, Max, Min, Count, Set, Bag, Map, Versioned):
         raise InvalidClass(
             f"{field}: {getattr(kind, '__name__', kind)} does not merge; use Flag, Max, Min, "

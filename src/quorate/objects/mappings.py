@@ -6,8 +6,8 @@ import builtins
 from types import MappingProxyType
 from typing import Any, Final
 
-_FROZEN: Final[Any] = getattr(builtins, "frozendict", dict)  # the playground has Python 3.14
-MAPPINGS: Final[tuple[Any, ...]] = (dict, _FROZEN, MappingProxyType)
+FROZEN: Final[Any] = getattr(builtins, "frozendict", dict)  # the playground has Python 3.14
+MAPPINGS: Final[tuple[Any, ...]] = (dict, FROZEN, MappingProxyType)
 
 
 def items_of(mapping: Any) -> list[tuple[Any, Any]]:

@@ -6,7 +6,9 @@ from textwrap import dedent
 
 import pytest
 
+from quorate import merging
 from quorate.errors import CallFailed, InvalidClass
+from quorate.merging.lattices import shape_of
 from quorate.objects.classes import register
 from quorate.objects.kept.importing import import_class
 from support.object_replicas import Replicas
@@ -57,6 +59,21 @@ def test_objects_do_not_share_a_list_from_a_frozendict(tmp_path):
         for path in ("/a", "/b"):
             replicas.call("go", 0, path=path)
             assert replicas.call("go", 1, path=path) == ["new", "x"]
+
+
+def test_stored_code_keeps_the_value_of_a_frozendict(tmp_path, monkeypatch):
+    head = "import os\nFEES = frozendict(eur=os.environ.get('FEE', '1'))"
+    with shop(tmp_path, head, "return [FEES['eur'], isinstance(FEES, dict)]") as cls:
+        code = register(cls).code
+        monkeypatch.setenv("FEE", "2")
+        copy = import_class("Shop", code.files, code.constants, is_program=False)
+        assert Replicas(copy).call("go", 0) == ["1", False]
+
+
+def test_a_merging_field_may_have_the_type_of_an_alias():
+    type Total = merging.Count
+    type By[V, K] = merging.Map[K, V]
+    assert str(shape_of(By[Total, str], "by")) == "Map[Count]"
 
 
 def test_a_lazily_imported_library_is_checked(tmp_path):

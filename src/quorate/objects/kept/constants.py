@@ -21,7 +21,7 @@ from types import FunctionType, ModuleType
 from typing import Any, Final, get_args
 
 from quorate.objects.kept.statements import Dotted, Statement, computed, definitions
-from quorate.objects.mappings import MAPPINGS
+from quorate.objects.mappings import FROZEN, MAPPINGS
 from quorate.objects.own_files import Code, OwnFile, fingerprint_of
 from quorate.objects.source import constant_of
 from quorate.objects.values.format import SCALARS, decode, encode
@@ -102,8 +102,10 @@ class ConstantEncoder:
                 return b""
             records = sorted(filter(self._is_record, kinds), key=self._name)
             catalog = _catalog(records)
-            data = _without_names(Writer(catalog, VALUE_BYTES_MAX).pack(value, ""), catalog)
-            return encode([list(map(self._name, records)), data])
+            # States have no form for a frozendict, so it is a dict with a mark.
+            mark = [True] if FROZEN is not dict and type(value) is FROZEN else []
+            packed = Writer(catalog, VALUE_BYTES_MAX).pack(dict(value) if mark else value, "")
+            return encode([list(map(self._name, records)), _without_names(packed, catalog), *mark])
         with suppress(Exception):
             if text := constant_of(value):
                 return encode(blake2b(text.encode(), digest_size=16).digest())
@@ -118,8 +120,9 @@ class ConstantEncoder:
 
 def decoded(data: bytes, find: Callable[[str, str], type]) -> Any:
     """Decode a constant; ``find(module, name)`` gives its classes. Raises if it is only a hash."""
-    names, packed = decode(data)
-    return Reader(_catalog([find(*name) for name in names])).unpack(packed)
+    names, packed, *is_frozen = decode(data)
+    value = Reader(_catalog([find(*name) for name in names])).unpack(packed)
+    return FROZEN(value) if is_frozen else value
 
 
 def _catalog(kinds: list[type]) -> Catalog:
