@@ -62,6 +62,10 @@ def loaded(chunks):
     return {p: (encode_record(p, z), list(z.children or ())) for p, z in znodes}, tree.digest()
 
 
+HEADER = bytearray(100).__alloc__() - 100
+"""What Python counts beside the room for a bytearray's contents."""
+
+
 def check_pages(tree):
     """Pages are never empty, neighbours never both sparse, and buffers tight."""
     table = tree.state.znodes
@@ -70,7 +74,7 @@ def check_pages(tree):
             pages = znode.children.pages
             assert min(page.count for page in pages) > 0
             assert all(2 * max(a.count, b.count) > table.pages.slots for a, b in pairwise(pages))
-            assert all(p._buffer.__alloc__() <= 1.3 * len(p._buffer) + 16 for p in pages)
+            assert all(p._buffer.__alloc__() - HEADER <= 1.3 * len(p._buffer) + 15 for p in pages)
 
 
 def draw_write(draw, deletes):
