@@ -64,6 +64,6 @@ for module, prefixes in MISSING.items():
 for module, name in ((builtins, "open"), (io, "open"), (os, "listdir"), (os, "stat")):
     setattr(module, name, without_proc(getattr(module, name)))
 tempfile._O_TMPFILE_WORKS = False
-sys.modules.pop("selectors")  # it has chosen epoll
+sys.modules.pop("selectors", None)  # it may have chosen epoll
 fcntl.F_FULLFSYNC, fcntl.fcntl, resource.setrlimit = FULL_SYNC, control, set_limit
 set_limit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
