@@ -12,6 +12,7 @@ from quorate.replication.replica import Replica
 from quorate.service.group_client import GroupClient
 from quorate.service.object_upkeep import ObjectUpkeep
 from quorate.service.service import ClientService
+from quorate.tree.cuts import highest_mark
 from quorate.tree.group.group import Group
 from quorate.tree.parking import Parking
 
@@ -90,7 +91,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "founded": is_founded,
         "numbers": group.shards.groups,
         "namespace": group.namespace.hex(),
-        "mark": service.tree.state.mark,
+        "mark": highest_mark(service.tree.state),
         "why_not_serving": service.group.why_not_serving(),
         "doubt": Doubt(group.trust.doubt).name.lower() if group.trust.doubt else None,
         "awaits_others": service.group.awaits_adding,

@@ -23,7 +23,7 @@ from quorate.protocol.cuts import (
 )
 from quorate.protocol.jute import LONG, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
+from quorate.replication.log_state import LEVEL_WITH_FLOORS, LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
 from quorate.tree.cut_shares import COMMON_GAP_FACTOR, ROUND_MS, WAITING_MS
 from quorate.tree.group.teams import team_number
 from quorate.tree.refused import Refused
@@ -55,6 +55,7 @@ def apply_cut(
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     if number < 1 or not 0 <= wait_ms <= wait_ms_max(state.level):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    _pass_lost_cuts(state, txn.time_ms)
     if _is_shared(state):
         is_accepted, retry_ms = _cut_for_team(state, txn, number, wait_ms, xid)
     else:
@@ -63,6 +64,20 @@ def apply_cut(
     txn.zxid = state.zxid
     answer = encode_answer(CutAnswer(is_accepted, state.mark, retry_ms))
     return encode_reply(xid, txn.zxid, 0, answer) if with_reply else b""
+
+
+def highest_mark(state: State) -> int:
+    """The mark, or after a restore a number above the cuts that the old cluster has made.
+
+    A client may still be reading at one of those, and would get another state under that number.
+    Cuts are rarer than milliseconds, so the date of the restore is above them all.
+    """
+    return max(state.mark, state.floor // 1000 if state.level >= LEVEL_WITH_FLOORS else 0)
+
+
+def _pass_lost_cuts(state: State, date_ms: int) -> None:
+    if (mark := highest_mark(state)) > state.mark:
+        carry_mark(state, mark, date_ms)
 
 
 def _is_shared(state: State) -> bool:
@@ -91,6 +106,7 @@ def _cut_for_team(
 
 def cut_for_backup(state: State, number: int, wait_ms: int, date_ms: int) -> bool:
     """Like ``cut``; a backup awaits no rest, and goes before all teams."""
+    _pass_lost_cuts(state, date_ms)
     is_accepted = cut(state, number, wait_ms, date_ms)
     if _is_shared(state):
         state.cut_shares.keep_for_backup(wait_ms, state.time_ms, is_accepted=is_accepted)

@@ -37,7 +37,7 @@ from quorate.replication.zxid_floor import BLIND_STEP
 from quorate.service import data_cap
 from quorate.service.restore_gap import RestoreGap
 from quorate.service.server import CoordinationServer
-from quorate.tree import object_calls, objects
+from quorate.tree import cuts, object_calls, objects
 from quorate.tree.acl import OPEN_ACL
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
@@ -437,3 +437,23 @@ async def test_the_command_of_a_subclass_grants_no_lease_during_the_wait(cluster
     async with cluster.connect() as bob:
         await bob.object("/pool", Pool).borrow()
         assert asyncio.get_running_loop().time() - began >= WAIT_SECONDS
+
+
+def numbers_cuts_again(patches):
+    patches.put(cuts, "_pass_lost_cuts", lambda *_: None)
+
+
+@catches(numbers_cuts_again)
+@restored(nodes=3)
+async def test_a_snapshot_from_before_a_restore_reads_nothing_of_the_new_cluster(cluster, ann):
+    """Otherwise it mixes two states, and accounts that it reads no longer add up."""
+    await ann.create("/balance", b"1")
+    await back_up(cluster)
+    await ann.set("/balance", b"2")
+    async with ann.snapshot() as old:
+        assert (await old.get("/balance")).data == b"2"
+        await restore(cluster)
+        async with cluster.connect() as bob, bob.snapshot() as new:
+            assert (await new.get("/balance")).data == b"1"
+            (found,) = await asyncio.gather(old.get("/balance"), return_exceptions=True)
+    assert isinstance(found, quorate.SnapshotLost)
