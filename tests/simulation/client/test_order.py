@@ -371,3 +371,23 @@ async def test_a_long_mix_of_commands_and_plain_writes_does_not_time_out(cluster
         results = await asyncio.gather(*calls, return_exceptions=True)
         assert not [each for each in results if isinstance(each, Exception)]
         assert asyncio.get_running_loop().time() - began > 0.2
+
+
+@in_virtual_time()
+async def test_followers_outlast_a_read_that_expires_behind_a_write(client):
+    """``async for`` would end with that error, although it waits through every outage."""
+    await client.create("/limit", b"1")
+    setting = client.follow("/limit", decode=int, default=0)
+    assert await setting.get() == 1
+    await client.set("/limit", b"2")
+    get, errors = client.get, [quorate.Overloaded("put off")] * 2
+
+    async def get_after_errors(*arguments, **options):
+        if errors:
+            raise errors.pop()
+        return await get(*arguments, **options)
+
+    client.get = get_after_errors
+    assert await setting.get() == 1
+    assert await setting.next() == 2
+    assert not errors

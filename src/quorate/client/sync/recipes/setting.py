@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 from quorate.client.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
-from quorate.client.errors import ClientClosed, TimedOut, Unreachable, shown_path
+from quorate.client.errors import ClientClosed, Overloaded, TimedOut, Unreachable, shown_path
 from quorate.client.placement import core_of
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import Changes, get_or_none
@@ -108,7 +108,7 @@ class Setting(Changes[T]):
                 watch.skip(timeout_ms=self._engine.left(due_ms))
             event = watch.last_unread
             znode = get_or_none(self._client, self.path, self._engine.left(due_ms))
-        except Unreachable, TimedOut:
+        except Unreachable, Overloaded, TimedOut:
             if copy is None:
                 raise
             return copy.reading.value
