@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import asyncio
+import builtins
 import inspect
 import sys
 from types import FunctionType
@@ -12,7 +13,7 @@ from types import FunctionType
 async def run(text: str) -> None:
     """Execute the program."""
     code = compile(text, "<page>", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT, dont_inherit=True)
-    result = FunctionType(code, {"__name__": "__main__"})()
+    result = FunctionType(code, {"__name__": "__main__", "__builtins__": builtins})()
     if inspect.isawaitable(result):
         await result
 
