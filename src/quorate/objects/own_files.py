@@ -121,11 +121,11 @@ def _finish_lazy_imports(modules: Iterable[ModuleType], files: Iterable[OwnFile]
     for module in modules:
         for name, value in list(vars(module).items()):
             if type(value) is lazy:
-                with suppress(ImportError):  # a call that uses the name gets this error
+                with suppress(ImportError), late_import():  # a call that uses it gets the error
                     vars(module)[name] = value.resolve()
     for file in files:  # ``import a.b`` resolves only ``a``
         if file.name in getattr(sys, "lazy_modules", ()):
-            with suppress(ImportError):
+            with suppress(ImportError), late_import():
                 importlib.import_module(file.name)
 
 

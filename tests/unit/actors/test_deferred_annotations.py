@@ -27,6 +27,7 @@ class TaxedCart(Cart):
 
 
 def test_a_private_field_may_have_a_type_that_only_type_checkers_import():
+    """Such a field is not saved, so its annotation is not evaluated."""
     assert b"add" in ActorClass(Cart).methods
 
 
@@ -37,6 +38,8 @@ def test_a_subclass_with_fields_needs_its_own_decorator():
 
 
 def test_the_annotations_of_a_job_are_not_evaluated():
+    """They may name what only type checkers import."""
+
     def work(run: Connection) -> None: ...
 
     assert check_work(work) is None

@@ -48,11 +48,13 @@ class Shop:
     ],
 )
 def test_work_is_metered(tmp_path, head, body):
+    """Each of these would otherwise run to its end, for almost no steps."""
     with shop(tmp_path, head, body) as cls, pytest.raises(CallFailed, match="more steps"):
         Replicas(cls).call("go", 10_000_000)
 
 
 def test_objects_do_not_share_a_list_from_a_frozendict(tmp_path):
+    """Each gets its own copy, as from a dict."""
     body = "self.tags = self.tags or START['tags']; self.tags += 'x' * n; return self.tags"
     with shop(tmp_path, "START = frozendict(tags=['new'])", body) as cls:
         replicas = Replicas(cls)
@@ -62,6 +64,7 @@ def test_objects_do_not_share_a_list_from_a_frozendict(tmp_path):
 
 
 def test_stored_code_keeps_the_value_of_a_frozendict(tmp_path, monkeypatch):
+    """The old code gets the old value, and as a frozendict."""
     head = "import os\nFEES = frozendict(eur=os.environ.get('FEE', '1'))"
     with shop(tmp_path, head, "return [FEES['eur'], isinstance(FEES, dict)]") as cls:
         code = register(cls).code
@@ -71,12 +74,14 @@ def test_stored_code_keeps_the_value_of_a_frozendict(tmp_path, monkeypatch):
 
 
 def test_a_merging_field_may_have_the_type_of_an_alias():
+    """Also a generic one, whose parameters have another order."""
     type Total = merging.Count
     type By[V, K] = merging.Map[K, V]
     assert str(shape_of(By[Total, str], "by")) == "Map[Count]"
 
 
 def test_a_lazily_imported_library_is_checked(tmp_path):
+    """The check sees the module, although no call has used it yet."""
     with (
         shop(tmp_path, "lazy import random", "return random.random()") as cls,
         pytest.raises(InvalidClass, match=r"random\.random differs"),
@@ -86,6 +91,7 @@ def test_a_lazily_imported_library_is_checked(tmp_path):
 
 @pytest.mark.parametrize("head", ["lazy import parts.fees", "lazy from parts.fees import FEE"])
 def test_a_lazy_import_of_an_own_module_is_refused(tmp_path, head):
+    """The error names the line."""
     with (
         shop(tmp_path, head, "pass") as cls,
         pytest.raises(InvalidClass, match=r"new_shop\.py:3 .* remove `lazy`"),
