@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 from textwrap import dedent
+from types import ModuleType
 from typing import Any
 
 import quorate
@@ -19,6 +20,8 @@ from support.projects import imported
 
 HEAD = """\
 import http, pydantic, quorate
+import sys
+from types import ModuleType
 from collections import defaultdict
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -108,9 +111,11 @@ class Deployments:
 
     @contextmanager
     def running(self, files: Files) -> Iterator[Code]:
-        with imported(next(self._roots), files, "app:Box") as cls:
-            yield (code := Code(cls))
-            for each in classes_in(code.kind.layout.catalog.modules):
+        with imported(root := next(self._roots), files, "app:Box") as cls:
+            yield Code(cls)
+            loaded = [it for it in list(sys.modules.values()) if type(it) is ModuleType]
+            modules = [it for it in loaded if str(vars(it).get("__file__")).startswith(f"{root}/")]
+            for each in classes_in(modules):
                 if issubclass(each, Exception):  # it could still be found among the subclasses
                     quorate.named("Unloaded")(each).__name__ = "Unloaded"
 

@@ -167,7 +167,7 @@ class Created: # {0}
 class State(Flag): # {0}
     OPEN = 1
     def __repr__(self): return "{0}"
-class Declined(quorate.Refused): ... # {0}
+class Bounced(quorate.Refused): ... # {0}
 class Broken(Exception): ...
 def first(): return Created(1)
 """
@@ -269,12 +269,12 @@ def caught(code: Code, answer: bytes) -> Exception:
 @pytest.mark.parametrize(
     ("old", "edit", "expected"),
     [
-        (BOTH, ("import payments,", "from payments import Declined; import"), "refunds.Declined"),
+        (BOTH, ("import payments,", "from payments import Bounced; import"), "refunds.Bounced"),
         (BOTH, (", refunds", ""), "quorate.Refused"),
         (BOTH, ("refunds", "credit"), "quorate.Refused"),
-        (ONE, ("refunds", "credit"), "credit.Declined"),
-        (ONE, ("Declined", "Denied"), "quorate.Refused"),
-        (ONE, ("class Declined", '@quorate.named("Declined")\nclass Denied'), "refunds.Denied"),
+        (ONE, ("refunds", "credit"), "credit.Bounced"),
+        (ONE, ("Bounced", "Denied"), "quorate.Refused"),
+        (ONE, ("class Bounced", '@quorate.named("Bounced")\nclass Denied'), "refunds.Denied"),
     ],
 )
 def test_an_exception_is_its_own_class_or_a_stand_in(
@@ -282,13 +282,13 @@ def test_an_exception_is_its_own_class_or_a_stand_in(
 ) -> None:
     """Never another module's class of that name."""
     with site.running(old) as code:
-        answer = raised(code.value("refunds.Declined('no')"), True, code.method)
+        answer = raised(code.value("refunds.Bounced('no')"), True, code.method)
     with site.running(edited(old, *edit)) as code:
         code.value("__import__('bills')")  # has a class of that name too
         assert type(caught(code, answer)) is code.value(expected)
 
 
-@pytest.mark.parametrize("name", ["Declined", "Broken"])
+@pytest.mark.parametrize("name", ["Bounced", "Broken"])
 def test_a_stand_in_is_passed_on_as_what_it_stands_for(site: Deployments, name: str) -> None:
     """It is a refusal only if that was one."""
     with site.running(BOTH) as code:
@@ -296,7 +296,7 @@ def test_a_stand_in_is_passed_on_as_what_it_stands_for(site: Deployments, name: 
     with site.running(project("int", "")) as code:
         for _ in range(2):
             error = caught(code, answer)
-            assert (type(error), is_refusal(error)) == (quorate.Refused, name == "Declined")
+            assert (type(error), is_refusal(error)) == (quorate.Refused, name == "Bounced")
             answer = raised(error, True, code.method)
     with site.running(BOTH) as code:
         error = caught(code, answer)
