@@ -20,8 +20,6 @@ from support.projects import imported
 
 HEAD = """\
 import http, pydantic, quorate
-import sys
-from types import ModuleType
 from collections import defaultdict
 from dataclasses import dataclass, field
 from datetime import datetime
