@@ -16,7 +16,6 @@ import os
 import signal
 import threading
 import time
-import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -25,6 +24,7 @@ from queue import SimpleQueue
 from typing import Any, NoReturn
 
 from quorate import events
+from quorate.forks import fork
 from quorate.recording.checkpoint import Source
 from quorate.recording.image import encode
 from quorate.recording.ring import (
@@ -161,9 +161,7 @@ class Recorder:
     def _fork(self, number: int) -> tuple[int, int]:
         reading, writing = os.pipe()
         try:
-            # Python warns of forks beside threads. The child uses none of their locks.
-            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-                pid = os.fork()
+            pid = fork()  # the child uses no lock of another thread
             if not pid:
                 self._run_child(number, writing)
         except OSError:

@@ -28,7 +28,6 @@ import subprocess
 import sys
 import threading
 import time
-import warnings
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing, suppress
@@ -37,6 +36,7 @@ from pathlib import Path
 from typing import Any, NoReturn, TypeAlias
 
 from quorate.errors import QuorateError, UsageError
+from quorate.forks import fork
 from quorate.lab.campaigns.tracebacks import where
 from quorate.platforms import IS_POSIX
 
@@ -262,10 +262,7 @@ class _Fork:
         self.channel.settimeout(None)
         theirs.settimeout(None)
         _flush()
-        with warnings.catch_warnings():
-            # Python warns if there are threads, as under pytest-xdist. A run uses none of them.
-            warnings.simplefilter("ignore", DeprecationWarning)
-            self._pid = os.fork()
+        self._pid = fork()  # a run uses no other thread, such as those of pytest-xdist
         if self._pid == 0:
             self.channel.close()
             answer_and_exit(theirs, function)

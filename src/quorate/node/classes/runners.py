@@ -14,12 +14,12 @@ import re
 import signal
 import socket
 import time
-import warnings
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from quorate.forks import fork
 from quorate.node.classes import runner_process
 from quorate.node.classes.kept_code import KeptClasses
 from quorate.node.classes.runner_process import END, EXIT_FAILED, LENGTH, START
@@ -72,9 +72,8 @@ class Keeper:
         memory_bytes, parent = runner_bytes_max(memory_limit_bytes()), os.getpid()
         own, other = socket.socketpair()
         try:
-            # Python warns of forks beside threads. The child replaces what they may have locked.
-            with other, warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-                if not (pid := os.fork()):
+            with other:
+                if not (pid := fork()):  # the child replaces what other threads may have locked
                     other.setblocking(True)
                     runner_process.run_keeper(other, parent, self._make, memory_bytes)
         except OSError:
