@@ -3,6 +3,7 @@
 import pytest
 
 from quorate.errors import BadInput
+from quorate.lab.simulation.checks.jobs import JobChecker
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
@@ -59,3 +60,26 @@ def test_random_runs_with_orders_pass(seed):
     faults = {} if seed % 2 else {"faults": ("none",)}
     options = ScenarioOptions(workload="operated-jobs", duration_us=5_000_000, **faults)
     assert Run(draw_scenario(seed, options, workload_named)).run().figures["runs"]
+
+
+def test_missed_occurrences_are_logged_once_if_a_request_overtakes_their_claim(monkeypatch):
+    """The claim is given back. The request runs first, and the claim then comes again."""
+    script = (
+        "workload operated-jobs; nodes 3; spares 2; duration 410ms; calm 5s; "
+        "set start_wait_ms 2500; set election_timeout_ms 150; set heartbeat_ms 50; "
+        "1 0s job every=700ms work=200ms; 1 100ms suspend for=1033ms; at 200ms remove-member 2; "
+        "at 300ms crash 3; 1 300ms request; at 400ms crash 1; 4 400ms suspend for=130ms"
+    )
+    starts, on_start = [], JobChecker.on_start
+
+    def note_start(checker, work, remarks):
+        starts.append((work.claim.occurrence.cause, len(remarks)))
+        on_start(checker, work, remarks)
+
+    def is_overtaken(seed):
+        starts.clear()
+        Run(scripted(script, seed)).run()
+        return starts[:2] == [("request", 1), ("schedule", 0)]
+
+    monkeypatch.setattr(JobChecker, "on_start", note_start)
+    assert any(map(is_overtaken, range(100)))

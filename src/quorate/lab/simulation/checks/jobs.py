@@ -125,6 +125,9 @@ class JobChecker:
         self.no_two_runs_overlap(work)
         self.one_wrong_clock_runs_nothing_early(work)
         self.missed_occurrences_are_logged(work, remarks)
+        if _tells_of_missed(remarks):  # perhaps for a claim that was given back, and comes again
+            fence = work.claim.term.fence
+            self._with_missed = {key for key in self._with_missed if key[1] != fence}
         self.works.append(work)
         self._done[_purpose(work)] = work
         self._by_claim[_key(work.claim.occurrence)] = work
@@ -238,7 +241,7 @@ class JobChecker:
     def missed_occurrences_are_logged(self, work: Work, remarks: list[str]) -> str | None:
         """A process that passes over occurrences logs that before its run."""
         is_owed = _key(work.claim.occurrence) in self._with_missed
-        is_silent = is_owed and not any(text.startswith("missed") for text in remarks)
+        is_silent = is_owed and not _tells_of_missed(remarks)
         return f"{work} follows missed occurrences in silence" if is_silent else None
 
     @safety("documentation: jobs")
@@ -261,6 +264,10 @@ class JobChecker:
             is_given_back = work is None and is_due
             return None if is_given_back else f"{what} has vanished from the record"
         return None if self._is_troubled(claimed.fence) else f"no fault has interrupted {what}"
+
+
+def _tells_of_missed(remarks: list[str]) -> bool:
+    return any(text.startswith("missed") for text in remarks)
 
 
 def _key(occurrence: Occurrence | None) -> tuple[int, int, int]:
