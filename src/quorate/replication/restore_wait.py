@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from quorate.replication.batch import encode_sub_batch
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING, LogState
+from quorate.replication.log_state import LEVEL_WITH_FLOORS, LEVEL_WITH_RECONCILING, LogState
 from quorate.replication.zxid_floor import BLIND_STEP, END_OF_WAIT, encode_floor, floor_in
 
 _END: Final = encode_sub_batch(0, 0, 0, END_OF_WAIT)
@@ -30,6 +30,9 @@ class Restorable(Protocol):
 
     def raise_zxid(self, floor: int) -> tuple[int, int]:
         """Apply a floor; return the zxid before and after."""
+
+    def skip_lost_cuts(self, floor: int) -> None:
+        """Keep the snapshots of the old cluster's clients from reading the new one's data."""
 
     def disown_sessions(self) -> None:
         """Keep the clients of the old cluster from resuming their sessions."""
@@ -100,6 +103,8 @@ class RestoreWait:
             if wait_ms is not None:
                 self._machine.disown_sessions()
                 state.wait_ms = wait_ms
+                if state.level >= LEVEL_WITH_FLOORS:
+                    self._machine.skip_lost_cuts(floor)
                 if state.level >= LEVEL_WITH_RECONCILING:
                     self._machine.doubt_map()
         else:

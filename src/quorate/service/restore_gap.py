@@ -12,6 +12,7 @@ from hashlib import sha256
 from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.service.data_cap import DataCap
+from quorate.tree import cuts
 from quorate.tree.group import reconciling
 from quorate.tree.sessions import STAGED
 from quorate.tree.tree import Tree
@@ -40,6 +41,10 @@ class RestoreGap:
     def raise_zxid(self, floor: int) -> tuple[int, int]:
         """Apply a floor; return the zxid before and after."""
         return self._tree.raise_zxid(floor)
+
+    def skip_lost_cuts(self, floor: int) -> None:
+        """Keep the snapshots of the old cluster's clients from reading the new one's data."""
+        cuts.skip_lost_cuts(self._tree.state, floor)
 
     def disown_sessions(self) -> None:
         """Change all passwords. The sessions keep their ephemeral znodes until they time out.

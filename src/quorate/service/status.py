@@ -12,7 +12,6 @@ from quorate.replication.replica import Replica
 from quorate.service.group_client import GroupClient
 from quorate.service.object_upkeep import ObjectUpkeep
 from quorate.service.service import ClientService
-from quorate.tree.cuts import highest_mark
 from quorate.tree.group.group import Group
 from quorate.tree.parking import Parking
 
@@ -91,7 +90,7 @@ def group_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "founded": is_founded,
         "numbers": group.shards.groups,
         "namespace": group.namespace.hex(),
-        "mark": highest_mark(service.tree.state),
+        "mark": service.tree.state.mark,
         "why_not_serving": service.group.why_not_serving(),
         "doubt": Doubt(group.trust.doubt).name.lower() if group.trust.doubt else None,
         "awaits_others": service.group.awaits_adding,

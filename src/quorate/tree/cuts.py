@@ -23,7 +23,7 @@ from quorate.protocol.cuts import (
 )
 from quorate.protocol.jute import LONG, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_FLOORS, LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
+from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
 from quorate.tree.cut_shares import COMMON_GAP_FACTOR, ROUND_MS, WAITING_MS
 from quorate.tree.group.teams import team_number
 from quorate.tree.refused import Refused
@@ -55,7 +55,6 @@ def apply_cut(
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     if number < 1 or not 0 <= wait_ms <= wait_ms_max(state.level):
         raise Refused(ErrorCode.BAD_ARGUMENTS)
-    _pass_lost_cuts(state, txn.time_ms)
     if _is_shared(state):
         is_accepted, retry_ms = _cut_for_team(state, txn, number, wait_ms, xid)
     else:
@@ -64,20 +63,6 @@ def apply_cut(
     txn.zxid = state.zxid
     answer = encode_answer(CutAnswer(is_accepted, state.mark, retry_ms))
     return encode_reply(xid, txn.zxid, 0, answer) if with_reply else b""
-
-
-def highest_mark(state: State) -> int:
-    """The mark, or after a restore a number above the cuts that the old cluster has made.
-
-    A client may still be reading at one of those, and would get another state under that number.
-    Cuts are rarer than milliseconds, so the date of the restore is above them all.
-    """
-    return max(state.mark, state.floor // 1000 if state.level >= LEVEL_WITH_FLOORS else 0)
-
-
-def _pass_lost_cuts(state: State, date_ms: int) -> None:
-    if (mark := highest_mark(state)) > state.mark:
-        carry_mark(state, mark, date_ms)
 
 
 def _is_shared(state: State) -> bool:
@@ -106,7 +91,6 @@ def _cut_for_team(
 
 def cut_for_backup(state: State, number: int, wait_ms: int, date_ms: int) -> bool:
     """Like ``cut``; a backup awaits no rest, and goes before all teams."""
-    _pass_lost_cuts(state, date_ms)
     is_accepted = cut(state, number, wait_ms, date_ms)
     if _is_shared(state):
         state.cut_shares.keep_for_backup(wait_ms, state.time_ms, is_accepted=is_accepted)
@@ -152,6 +136,15 @@ def carry_mark(state: State, mark: int, date_ms: int) -> None:
         state.cut_due_ms = state.time_ms + max(_rest_ms(state), 2 * wait_ms_max(state.level))
     if state.group is not None and state.group.armed is not None:
         state.group.armed.note_mark(mark)
+
+
+def skip_lost_cuts(state: State, floor: int) -> None:
+    """After a restore, move the mark past the cuts that the old cluster has made since the backup.
+
+    A client may still be reading at one of them, and would get another state under that number.
+    The floor is a date, so two restores of one backup also move it differently far.
+    """
+    state.mark = state.views.loaded_mark = min(state.mark + floor // 1000, _MARK_MAX)
 
 
 def _mark_max(date_ms: int) -> int:

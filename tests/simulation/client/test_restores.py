@@ -440,20 +440,28 @@ async def test_the_command_of_a_subclass_grants_no_lease_during_the_wait(cluster
 
 
 def numbers_cuts_again(patches):
-    patches.put(cuts, "_pass_lost_cuts", lambda *_: None)
+    patches.put(cuts, "skip_lost_cuts", lambda *_: None)
 
 
-@catches(numbers_cuts_again)
-@restored(nodes=3)
-async def test_a_snapshot_from_before_a_restore_reads_nothing_of_the_new_cluster(cluster, ann):
-    """Otherwise it mixes two states, and accounts that it reads no longer add up."""
-    await ann.create("/balance", b"1")
-    await back_up(cluster)
-    await ann.set("/balance", b"2")
-    async with ann.snapshot() as old:
-        assert (await old.get("/balance")).data == b"2"
-        await restore(cluster)
-        async with cluster.connect() as bob, bob.snapshot() as new:
-            assert (await new.get("/balance")).data == b"1"
+@pytest.mark.parametrize(("mark", "cuts_again"), [(0, True), (0, False), (1 << 47, True)])
+def test_a_snapshot_from_before_a_restore_reads_nothing_of_the_new_cluster(mark, cuts_again):
+    """Otherwise it mixes two states. Backups and wrong clocks put the mark ahead of the date."""
+
+    @catches(numbers_cuts_again)
+    @restored()
+    async def story(cluster, ann):
+        await ann.create("/balance", b"1")
+        cluster.tree().state.mark = mark
+        await back_up(cluster)
+        await ann.set("/balance", b"2")
+        async with ann.snapshot() as old:
+            assert (await old.get("/balance")).data == b"2"
+            await restore(cluster)
+            if cuts_again:
+                async with cluster.connect() as bob, bob.snapshot() as new:
+                    assert (await new.get("/balance")).data == b"1"
             (found,) = await asyncio.gather(old.get("/balance"), return_exceptions=True)
-    assert isinstance(found, quorate.SnapshotLost)
+        assert isinstance(found, quorate.SnapshotLost)
+        assert "restored" in str(found)
+
+    story()
