@@ -18,6 +18,8 @@ import msgspec
 from msgspec import inspect as info
 from msgspec import msgpack
 
+from quorate.objects.mappings import FROZEN
+
 encode: Final = msgpack.encode
 
 UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, OverflowError, RecursionError)
@@ -34,7 +36,7 @@ def ordered(value: Any) -> Any:
     """Prepare an annotated value for deterministic encoding: sort its sets at every depth."""
     if type(value) in SCALARS:
         return value
-    if isinstance(value, dict):
+    if isinstance(value, (dict, FROZEN)):
         return {_ordered_key(key): ordered(each) for key, each in value.items()}
     if isinstance(value, (list, tuple)):
         return tuple(map(ordered, value))

@@ -72,7 +72,7 @@ def code_of(cls: type) -> Code:
     A class that was imported from a node's stored copy gets the fingerprint of its original.
 
     Raises:
-        InvalidClass: the class has no source, or imports its own modules with ``lazy``.
+        InvalidClass: the class has no source, or a lazy import that a stored copy cannot repeat.
     """
     module = sys.modules.get(cls.__module__) or ModuleType(cls.__module__)
     # A module from ``kept/importing.py`` refers to an object with the interface of ``_Project``.
@@ -93,7 +93,13 @@ def code_of(cls: type) -> Code:
         known, modules = modules, tuple(dict.fromkeys(each for each in found if each is not None))
         if is_copy or modules == known:
             break
-        _finish_lazy_imports(modules, files)
+        try:
+            _finish_lazy_imports(modules, files)
+        except ImportError as error:  # a stored copy, which imports at once, could not be loaded
+            raise InvalidClass(
+                f"{cls.__name__} cannot be replicated: a lazy import in its files fails: {error}; "
+                "install that module, or import it inside the function that needs it"
+            ) from error
     texts = {file.path: file.text for file in files}
     return Code(fingerprint_of(cls.__qualname__, files, {}), files, texts, modules, libraries, {})
 
@@ -121,11 +127,11 @@ def _finish_lazy_imports(modules: Iterable[ModuleType], files: Iterable[OwnFile]
     for module in modules:
         for name, value in list(vars(module).items()):
             if type(value) is lazy:
-                with suppress(ImportError), late_import():  # a call that uses it gets the error
+                with late_import():
                     vars(module)[name] = value.resolve()
     for file in files:  # ``import a.b`` resolves only ``a``
         if file.name in getattr(sys, "lazy_modules", ()):
-            with suppress(ImportError), late_import():
+            with late_import():
                 importlib.import_module(file.name)
 
 

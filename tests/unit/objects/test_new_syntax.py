@@ -73,6 +73,27 @@ def test_stored_code_keeps_the_value_of_a_frozendict(tmp_path, monkeypatch):
         assert Replicas(copy).call("go", 0) == ["1", False]
 
 
+def test_the_fingerprint_of_a_nested_frozendict_does_not_depend_on_the_order_of_a_set(tmp_path):
+    """It differs between processes, so a node could not load its own code after a restart."""
+    head = "import os\nROLES = (frozendict(a=frozenset(map(int, os.environ['IDS'].split()))),)"
+    found = set()
+    for ids in ("0 8", "8 0"):  # they collide, so the first one comes first
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("IDS", ids)
+            with shop(tmp_path, head, "return n in ROLES[0]['a']") as cls:
+                found.add(register(cls).fingerprint)
+    assert len(found) == 1
+
+
+def test_a_lazy_import_of_a_missing_library_is_refused(tmp_path):
+    """A stored copy would import it at once."""
+    with (
+        shop(tmp_path, "lazy import not_installed", "pass") as cls,
+        pytest.raises(InvalidClass, match=r"lazy import .* fails: .*not_installed"),
+    ):
+        register(cls)
+
+
 def test_a_merging_field_may_have_the_type_of_an_alias():
     """Also a generic one, whose parameters have another order."""
     type Total = merging.Count
