@@ -22,7 +22,7 @@ from keys import VALUE_BYTES, key_name
 from systems import START_SECONDS_MAX, Etcd, Quorate, Redis, System, ZooKeeper
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.groups import Groups
 from support.harness import Cluster, Node, wait_until
 from support.ports import HOST

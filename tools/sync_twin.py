@@ -34,7 +34,7 @@ RULES = (
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (
-        r"\bquorate\.client\.(caller|client|engine|feed|job_worker|recipes|snapshot|transaction|watch)\b",
+        r"\bquorate\.client\.(caller|client|engine|feed|jobs\.worker|recipes|snapshot|transaction|watch)\b",
         r"quorate.client.sync.\1",
     ),
     (r"\bas many tasks\b", "as many threads"),

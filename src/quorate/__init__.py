@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     )
     from quorate.actors.serving import Worker, worker
     from quorate.client import *
-    from quorate.client.actor_handles import ActorHandle
+    from quorate.client.actors.handles import ActorHandle
     from quorate.client.recipes.merging import Replica
     from quorate.client.sync import Client as SyncClient
     from quorate.client.sync import Hold as SyncHold
@@ -194,7 +194,7 @@ def _load(name: str) -> Any:
     if name in _BLOCKING:
         found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
     elif name == "ActorHandle":
-        found = import_module("quorate.client.actor_handles").ActorHandle
+        found = import_module("quorate.client.actors.handles").ActorHandle
     elif name in ("Replica", "SyncReplica"):
         package = "quorate.client" if name == "Replica" else "quorate.client.sync"
         found = import_module(f"{package}.recipes.merging").Replica

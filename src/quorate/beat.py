@@ -24,9 +24,9 @@ from celery.utils.time import maybe_make_aware
 
 from quorate.client import sync
 from quorate.client.errors import ClientClosed
+from quorate.client.jobs.schedule import COUNT_MAX, Every, Schedule, Span
 from quorate.client.naming import escape
 from quorate.client.run import Run
-from quorate.client.schedule import COUNT_MAX, Every, Schedule, Span
 from quorate.client.values import OPEN_ACL, State
 from quorate.errors import UsageError
 from quorate.protocol.job_record import DATE_MAX_MS, TEXT_MAX, every

@@ -16,8 +16,8 @@ from quorate.storage.identity import load_identity
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
-from quorate.tree.acl import OPEN_ACL
-from quorate.tree.znode import Znode, data_of, encode_stat
+from quorate.tree.access.acl import OPEN_ACL
+from quorate.tree.store.znode import Znode, data_of, encode_stat
 from released.stored import brief
 
 _WALL_MS = 1_800_000_000_000

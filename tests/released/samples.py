@@ -46,7 +46,7 @@ from quorate.storage.record import (
     segment_key,
 )
 from quorate.storage.repair import Marker
-from quorate.tree.audits import Audit
+from quorate.tree.objects.audits import Audit
 from released.forms import AGREED, FORMS
 
 _ME = ("digest", "me:hash")

@@ -172,7 +172,9 @@ def test_an_application_goes_on_from_a_backup(
     archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Restored nodes have every znode of that time, and waiting work is done once."""
-    monkeypatch.setattr("quorate.client.core.agenda.SKEW_MAX_MS", 0)  # or jobs rest for a minute
+    monkeypatch.setattr(
+        "quorate.client.core.jobs.agenda.SKEW_MAX_MS", 0
+    )  # or jobs rest for a minute
     expected = unpack(archive, tmp_path)
     with service_of(archive, tmp_path / "restored", (1,), hosting(tmp_path)) as service:
         for number, node in enumerate(nodes_of(service), 1):

@@ -8,7 +8,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.cli.importing.subtree import read_subtree
 from quorate.objects.shipped_leases import COUNTERS
 from released import test_application, test_objects

@@ -7,7 +7,7 @@ import pytest
 
 import quorate
 from quorate.client.core import access
-from quorate.client.core.cache import lock_of
+from quorate.client.core.recipes.cache import lock_of
 from quorate.protocol.access import ANY_OLDER, no_policy
 from support.harness import PATIENCE, SteadyCluster, environment, wait_until
 from support.releases import release_environ

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import ask
 from quorate.client.core.participants import Participants
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import ask
 from quorate.errors import BadInput
 from quorate.lab.campaigns.trial import Failure, attempt
 from quorate.lab.mutants.locks import GROUP

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.client.core.routing import reconciling, write_off
+from quorate.client.core.groups import reconciling, write_off
 from quorate.lab.simulation.faults.plan import ScenarioOptions
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.groups.loss_plan import REMEDIES

@@ -11,7 +11,7 @@ from quorate.lab.simulation.model.client_process import sleep
 from quorate.machines.agent import Agent
 from quorate.machines.records import TOP, Verb, Wish
 from quorate.machines.stalls import Stalls
-from quorate.service import growth
+from quorate.service.limits import growth
 from support.mutants import catches
 
 pytestmark = pytest.mark.long

@@ -7,7 +7,7 @@ from statistics import mean
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.routing.procedure import Role, Send
+from quorate.client.core.groups.procedure import Role, Send
 from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL
 from quorate.errors import QuorateError

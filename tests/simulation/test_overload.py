@@ -6,7 +6,7 @@ from quorate.consensus.raft.messages import Heartbeat
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.protocol.zookeeper_client import create, set_data
 from quorate.replication.turn import Channel
-from quorate.service.fair_queue import PIPELINE_CROWDS_MAX
+from quorate.service.limits.fair_queue import PIPELINE_CROWDS_MAX
 from quorate.service.settings import ServiceSettings
 from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client

@@ -6,9 +6,9 @@ import pytest
 
 from quorate.client.core import requests
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups import commit, messages
+from quorate.client.core.groups.supervisor import Supervisor
 from quorate.client.core.requests import Multi
-from quorate.client.core.routing import commit, messages
-from quorate.client.core.routing.supervisor import Supervisor
 from quorate.client.errors import BadVersion, Conflict, NoAuth, NoNode
 from quorate.client.values import OPEN_ACL, READ_ACL
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
@@ -19,7 +19,7 @@ from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.simulation.workloads.groups.namespace import SECRET
 from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.protocol.groups import SPREAD, SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX
-from quorate.tree.group import listings
+from quorate.tree.groups import listings
 
 QUOTA = ("/zookeeper/quota/p", "/zookeeper/quota/p/zookeeper_limits")
 SCENARIO = "quorate scenario 1\nseed 1\nworkload groups\ngroups 3\nnodes 1\nduration 600s\n"

@@ -18,7 +18,7 @@ from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.recording.rewind import BEGINNING, Rewind, Until, base_of
 from quorate.replication.replica import Replica
-from quorate.service.change_search import Findings, SearchedTree
+from quorate.service.monitoring.change_search import Findings, SearchedTree
 from quorate.storage.history import History
 from quorate.storage.record import TRUNCATE
 from quorate.storage.store import Store

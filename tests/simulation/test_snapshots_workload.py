@@ -5,13 +5,13 @@ from itertools import pairwise
 import pytest
 
 from quorate.client.core import cuts
-from quorate.client.core.routing.cutter import Cutter
+from quorate.client.core.groups.cutter import Cutter
 from quorate.lab.mutants.catalogue import mutant_named
 from quorate.lab.mutants.mutant import Patches
 from quorate.lab.mutants.views import trust_no_clock
 from quorate.lab.simulation.faults.plan import ScenarioOptions
 from quorate.lab.simulation.properties import Violation
-from quorate.tree.group.cut_turns import TURN_MS
+from quorate.tree.groups.cut_turns import TURN_MS
 from support.seeded_runs import run_seed
 from support.snapshot_scripts import TOTAL, Story
 

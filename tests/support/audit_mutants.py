@@ -7,11 +7,12 @@ from typing import Any
 from quorate.lab.mutants.mutant import Group
 from quorate.objects.throttle import Throttle
 from quorate.objects.wire import PARKED, RESULT
-from quorate.service import auditor
-from quorate.service.auditor import Auditor, Vote
-from quorate.tree import audits, classes, digest, object_calls, objects
+from quorate.service.objects import auditor
+from quorate.service.objects.auditor import Auditor, Vote
+from quorate.tree.objects import audits, calls, classes, znodes
 from quorate.tree.state import State
-from quorate.tree.znode import ObjectZnode, Znode
+from quorate.tree.store import digest
+from quorate.tree.store.znode import ObjectZnode, Znode
 
 IN_NODES = Group("objects in the nodes", workload="objects")
 _DOCS = "documentation: objects"
@@ -61,7 +62,7 @@ def settles_from_the_odd_node(_votes: dict[int, Vote], voters: list[int]) -> int
     return min(voters)
 
 
-@IN_NODES.mutant(object_calls, "withdraw", _DOCS)
+@IN_NODES.mutant(calls, "withdraw", _DOCS)
 def settles_with_a_stale_copy(original: Any, state: State, *given: Any) -> Any:
     """A copy from before a withdrawal does not end the freeze."""
     frozen = dict(state.frozen)
@@ -71,12 +72,12 @@ def settles_with_a_stale_copy(original: Any, state: State, *given: Any) -> Any:
         state.frozen.update(frozen)
 
 
-@IN_NODES.mutant(objects, "thaw", _DOCS)
+@IN_NODES.mutant(znodes, "thaw", _DOCS)
 def stays_frozen_after_a_set(_state: State) -> None:
     """A set ends the freeze of an object."""
 
 
-@IN_NODES.mutant(object_calls, "_call", _DOCS)
+@IN_NODES.mutant(calls, "_call", _DOCS)
 def refuses_a_call_without_a_zxid(original: Any, state: State, *given: Any) -> Any:
     """Every call takes a zxid, whatever the class makes of it."""
     answer = original(state, *given)

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from quorate.cli import dev_authority
-from quorate.cli.dev_authority import DevAuthority, Pair
+from quorate.cli.certs import dev_authority
+from quorate.cli.certs.dev_authority import DevAuthority, Pair
 from quorate.node.security.identity import node_name
 from quorate.node.security.settings import Files
 

@@ -104,7 +104,7 @@ class Secured(Team):
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         import ssl
 
-        from quorate.cli.dev_authority import DevAuthority
+        from quorate.cli.certs.dev_authority import DevAuthority
 
         authority, users = DevAuthority(directory / "certs"), directory / "users"
         users.touch(0o600)

@@ -9,7 +9,7 @@ from support.harness import PATIENCE, environment
 TRANSFER = """
 import os, signal, sys
 import quorate
-from quorate.client.core.routing import commit, messages
+from quorate.client.core.groups import commit, messages
 
 def die(*_, **__):
     for pid in [*sys.argv[2:], os.getpid()]:

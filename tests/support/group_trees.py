@@ -21,10 +21,10 @@ from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.moves import Move, Reshard, encode_move, encode_reshard
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import Part, Reply
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
+from quorate.tree.store.znode import encode_record
 from quorate.tree.tree import Tree
-from quorate.tree.znode import encode_record
 from support.tree_mover import TreeMover
 
 OWNER = Owner(1, 1, 1)

@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import HOST, PATIENCE, Cluster, Node, SteadyCluster
 from support.ports import free_ports
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
-from quorate.client.core.participant import Participant, Steps
-from quorate.client.core.parties import PartyCore
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant, Steps
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import Traffic
 from quorate.lab.mutants.mutant import Group, Patches
@@ -17,7 +17,7 @@ from quorate.service.batch import Expire
 from quorate.service.client import Client
 from quorate.service.connections import Connections
 from quorate.service.service import ClientService
-from quorate.service.session_tracker import SessionTracker
+from quorate.service.sessions.tracker import SessionTracker
 
 SCRIPTED = Group("locks, by script", workload="locks")
 _LOCKS = "documentation: locks"

@@ -6,7 +6,7 @@ import quorate
 from quorate.client.core import access
 from quorate.protocol.access import ANY_OLDER, Allowance, Grant, Policy
 from quorate.protocol.sasl import secrets_of
-from quorate.tree.rights import ALL
+from quorate.tree.access.rights import ALL
 from support.harness import PATIENCE
 from support.outsiders import swept
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
 
-from quorate.cli.ask import read_page, request
+from quorate.cli.common.ask import read_page, request
 from quorate.cluster.addresses import Address
 from support.harness import PATIENCE, environment, quorate_command, wait_until
 from support.ports import free_ports

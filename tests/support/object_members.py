@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from quorate.service.auditor import Auditor
 from quorate.service.batch import encode_run, read_runs
-from quorate.service.class_switches import ClassSwitches
-from quorate.tree.audits import Audit, hash_of
+from quorate.service.objects.auditor import Auditor
+from quorate.service.objects.class_switches import ClassSwitches
+from quorate.tree.objects.audits import Audit, hash_of
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.object_replicas import DATE_MS, Replicas, host_with

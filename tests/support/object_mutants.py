@@ -13,8 +13,8 @@ from quorate.objects.runner.core import Runner
 from quorate.objects.timers import Timers
 from quorate.objects.values.lineage import Lineage
 from quorate.objects.wire import pack_call
-from quorate.service.class_switches import Trial
-from quorate.tree import classes, parked_calls
+from quorate.service.objects.class_switches import Trial
+from quorate.tree.objects import classes, parked_calls
 from quorate.tree.state import State
 
 SCRIPTED = Group("objects, by script", workload="objects")

@@ -7,7 +7,8 @@ from copy import copy
 from itertools import count
 from typing import Any, NamedTuple
 
-from quorate.client.core import calls, requests
+from quorate.client.core import requests
+from quorate.client.core.recipes import calls
 from quorate.client.core.requests import Request
 from quorate.errors import OutcomeUnknown
 from quorate.objects.classes import register
@@ -15,9 +16,9 @@ from quorate.objects.host import Host
 from quorate.objects.wire import LATER, PARKED, UNSURE
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER
-from quorate.tree.audits import MARK, Audit, hash_of
-from quorate.tree.classes import Switch, switch_to
-from quorate.tree.sessions import Owner
+from quorate.tree.objects.audits import MARK, Audit, hash_of
+from quorate.tree.objects.classes import Switch, switch_to
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 

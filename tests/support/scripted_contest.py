@@ -1,7 +1,7 @@
 """A contender for a lock, with a service that the test plays."""
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, OpCode, encode_event

@@ -6,9 +6,9 @@ import random
 from typing import NamedTuple
 
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups.procedure import Role
+from quorate.client.core.groups.router import Router
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.routing.procedure import Role
-from quorate.client.core.routing.router import Router
 from quorate.client.core.session import SessionCore
 from quorate.protocol.directory import from_settings
 from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted

@@ -10,14 +10,14 @@ import random
 from collections import defaultdict, deque
 from typing import NamedTuple
 
-from quorate.client.core.routing.procedure import Await, Pause, Role, SessionIn
-from quorate.client.core.routing.procedures import Procedures
+from quorate.client.core.groups.procedure import Await, Pause, Role, SessionIn
+from quorate.client.core.groups.procedures import Procedures
 from quorate.errors import QuorateError
 from quorate.protocol.groups import Page, encode_page, read_id, read_longs
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import RANGES, first_map
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, REPLY_HEADER, STAT, OpCode, Stat
-from quorate.tree.acl import read_acl
+from quorate.tree.access.acl import read_acl
 
 SILENCE = object()
 """In place of an answer: the procedure is never resumed."""

@@ -16,15 +16,16 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from quorate.client.core import calls, requests
+from quorate.client.core import requests
+from quorate.client.core.recipes import calls
 from quorate.errors import CallFailed
 from quorate.objects import classes as registration
 from quorate.objects import wire
 from quorate.objects.classes import register
 from quorate.protocol.zookeeper import REPLY_HEADER
 from quorate.protocol.zookeeper_client import Part
-from quorate.tree.audits import MARK, Audit
-from quorate.tree.classes import switch_to
+from quorate.tree.objects.audits import MARK, Audit
+from quorate.tree.objects.classes import switch_to
 from quorate.tree.tree import Tree
 from support.carried_objects import shadow
 from support.class_grammar import PATHS, Story

@@ -14,7 +14,7 @@ from hashlib import sha1
 
 from quorate.client.core import access
 from quorate.protocol.access import ANY_OLDER, Grant
-from quorate.tree.rights import ALL
+from quorate.tree.access.rights import ALL
 
 
 def login(name):

@@ -6,8 +6,8 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from quorate.client.core.routing.mover import Mover
-from quorate.client.core.routing.procedure import Await, Pause, Procedure, SessionIn
+from quorate.client.core.groups.mover import Mover
+from quorate.client.core.groups.procedure import Await, Pause, Procedure, SessionIn
 from quorate.client.errors import error_of
 from quorate.protocol.shards import ShardMap
 from quorate.protocol.zookeeper import REPLY_HEADER, WRITES

@@ -1,7 +1,7 @@
 """Actors: dataclasses with ``async`` methods that live once per key in the user's workers.
 
 This is the worker, a library above the client (docs/guides/actors.md). Callers need only the
-client: ``client/actor_handles.py`` and ``client/core/actors/``.
+client: ``client/actors/handles.py`` and ``client/core/actors/``.
 
     core/         the decision logic, without I/O or users' code; its docstring defines the terms
     bytecode      what a method awaits and reads

@@ -22,7 +22,7 @@ from quorate.actors.bytecode import (
     suspends,
 )
 from quorate.client.core.actors.receipts import fingerprint_of
-from quorate.client.schedule import Schedule, schedule_of
+from quorate.client.jobs.schedule import Schedule, schedule_of
 from quorate.errors import InvalidClass
 from quorate.objects.declare import PREVIOUS, version_of
 from quorate.objects.interface import Method, interface_of, unresolved

@@ -21,7 +21,7 @@ from quorate.actors.classes import calendar_of
 from quorate.actors.core.method_run import Callee, MethodRun
 from quorate.actors.fenced_work import FencedWork
 from quorate.actors.leaked_tasks import is_awaited_by
-from quorate.client.actor_handles import (
+from quorate.client.actors.handles import (
     RUNNING,
     TIMEOUT_MS,
     WORK,
@@ -31,7 +31,7 @@ from quorate.client.actor_handles import (
     sending,
     span_of,
 )
-from quorate.client.address import Duration
+from quorate.client.config.address import Duration
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.message import Message

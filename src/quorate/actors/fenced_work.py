@@ -17,8 +17,8 @@ from contextvars import Context
 from typing import Any, Final
 
 from quorate.actors.work_reach import Reach
-from quorate.client.actor_handles import WORK, Target
-from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.actors.handles import WORK, Target
+from quorate.client.hooks.executor_calls import ExecutorCalls
 from quorate.protocol.actor_layout import Actor
 
 _POLL_SECONDS: Final = 1

@@ -22,12 +22,12 @@ from quorate.actors.live_object import LiveObject
 from quorate.actors.stray_writes import Watch, WatchedLoop
 from quorate.actors.work_reach import Reach
 from quorate.client import tracing
-from quorate.client.actor_handles import RUNNING, WORK
+from quorate.client.actors.handles import RUNNING, WORK
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
 from quorate.client.environment import Environment
-from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.hooks.executor_calls import ExecutorCalls
 from quorate.errors import OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
 from quorate.objects.raising import is_refusal

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from quorate.client.actor_handles import RUNNING
+from quorate.client.actors.handles import RUNNING
 
 _INTERVAL_FACTOR: Final = 10
 """The least interval between two scans of all tasks, as a multiple of the time that a scan took."""

@@ -18,15 +18,15 @@ from quorate.actors.core.worker import PEERS_MAX, WorkerCore, WorkerSettings
 from quorate.actors.instance import Kind
 from quorate.actors.metrics import METRICS
 from quorate.actors.output import print_if_unhandled
-from quorate.client.actor_descriptions import Program
-from quorate.client.actor_host import DriverHost, host_of, logger
-from quorate.client.address import Duration, milliseconds, positive
+from quorate.client.actors.descriptions import Program
+from quorate.client.actors.host import DriverHost, host_of, logger
+from quorate.client.config.address import Duration, milliseconds, positive
 from quorate.client.core.actors.wire import HANDSHAKE_MS
 from quorate.client.core.requests import encode_acl
 from quorate.client.dialling import error_text
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
-from quorate.client.statements import entering, watched_exit
+from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.values import AclEntry, State
 from quorate.errors import InvalidClass, QuorateError, UsageError
 from quorate.prometheus import render

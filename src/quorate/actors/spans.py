@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from quorate.actors.core.method_run import MethodRun
 from quorate.client import tracing
-from quorate.client.actor_handles import describe_span
+from quorate.client.actors.handles import describe_span
 from quorate.client.environment import Environment
 from quorate.errors import CallFailed
 

@@ -29,7 +29,7 @@ from quorate.actors.classes import ActorClass
 from quorate.actors.core.method_run import MethodRun
 from quorate.actors.live_object import LiveObject
 from quorate.actors.work_starts import set_timer, wrap_starts
-from quorate.client.actor_handles import RUNNING
+from quorate.client.actors.handles import RUNNING
 from quorate.objects.values.format import SCALARS
 
 _THREAD: Final = object()

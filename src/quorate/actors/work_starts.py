@@ -19,7 +19,7 @@ from typing import Any, Final, cast
 
 from quorate.actors.fenced_work import Work
 from quorate.actors.work_reach import given_with, values_in
-from quorate.client.actor_handles import RUNNING, WORK
+from quorate.client.actors.handles import RUNNING, WORK
 
 _IN_SUBMIT: Final = ContextVar("quorate's call of submit", default=False)
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.columns import print_table
-from quorate.cli.options import FILE
+from quorate.cli.common.columns import print_table
+from quorate.cli.common.options import FILE
 from quorate.errors import UsageError
 from quorate.merging.calm import analyse
 from quorate.merging.calm.flow import Report

@@ -27,9 +27,9 @@ from quorate.checking.pace import LimitReached, Pace
 from quorate.checking.reading import FILE_BYTES_MAX, TOO_LARGE, model_for, read_history
 from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
-from quorate.cli.columns import Cell, Painted, print_table
-from quorate.cli.live import Live
-from quorate.cli.options import FILE, json_option, naming, print_json
+from quorate.cli.common.columns import Cell, Painted, print_table
+from quorate.cli.common.live import Live
+from quorate.cli.common.options import FILE, json_option, naming, print_json
 from quorate.errors import BadInput, UsageError
 from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
 from quorate.platforms import IS_POSIX

@@ -10,12 +10,12 @@ from typing import Any, TypeVar
 
 import click
 
-from quorate.cli import serve
-from quorate.cli.options import DIRECTORY, FILE, naming
+from quorate.cli.common.options import DIRECTORY, FILE, naming
+from quorate.cli.serve import command as serve
 from quorate.cli.snapshot import bundle
 from quorate.cluster.addresses import Address
 from quorate.errors import UsageError
-from quorate.node.machine.settings import (
+from quorate.node.machines.settings import (
     Backup,
     MachineSettings,
     parse_founders,
@@ -148,7 +148,7 @@ def _parse_host(text: str) -> str:
 @click.argument("node_options", nargs=-1, metavar="[-- OPTIONS OF serve]")
 def command(stop_with_stdin: bool, node_options: tuple[str, ...], **given: Any) -> None:
     """Check the options, and run the machine."""
-    from quorate.node.machine.process import run_machine  # noqa: PLC0415 - not for --help
+    from quorate.node.machines.process import run_machine  # noqa: PLC0415 - not for --help
 
     raise SystemExit(run_machine(_settings(given, node_options), stop_with_stdin=stop_with_stdin))
 

@@ -7,8 +7,8 @@ Exit codes: 0 success; 1 negative result (``status`` without a quorum, ``up`` lo
 ``simulate`` saw a violation, ``calm`` a divergent output); 2 invalid usage, setting or input file;
 3 ``check`` is undecided, or the outcome of ``cluster`` or ``shell`` is unknown; 4 ``status
 --strict``: one more failure would lose the quorum; 130 Ctrl-C or a declined confirmation.
-``serve.py`` lists a node's other codes. ``lock`` and ``lead`` pass their command's code on, and
-``jobs``, ``worker`` and ``actors`` list their own in their help.
+``serve/command.py`` lists a node's other codes. ``lock`` and ``lead`` pass their command's code on,
+and ``jobs``, ``worker`` and ``actors`` list their own in their help.
 """
 
 from __future__ import annotations
@@ -23,33 +23,42 @@ from types import ModuleType
 import click
 
 from quorate import __version__
-from quorate.cli.paths import expand_paths
+from quorate.cli.common.paths import expand_paths
 from quorate.errors import QuorateError, UsageError
 from quorate.platforms import require_posix
 from quorate.printable import printable_lines
 
 _BY_PURPOSE = {
     "Run": {
-        "up": ("quorate.cli.up", "Run a local cluster, one process per node, until Ctrl-C."),
-        "serve": ("quorate.cli.serve", "Run one node in the foreground."),
+        "up": (
+            "quorate.cli.up.command",
+            "Run a local cluster, one process per node, until Ctrl-C.",
+        ),
+        "serve": ("quorate.cli.serve.command", "Run one node in the foreground."),
         "machine": (
             "quorate.cli.machine",
             "Run the replicas of groups that are placed on this machine.",
         ),
-        "worker": ("quorate.cli.worker", "Run the actors of some classes."),
+        "worker": ("quorate.cli.actors.worker", "Run the actors of some classes."),
         "compile": (
             "quorate.cli.compile",
             "Compile the request path, so that nodes need less CPU.",
         ),
-        "certs": ("quorate.cli.certs", "Generate TLS certificates for development."),
+        "certs": ("quorate.cli.certs.command", "Generate TLS certificates for development."),
     },
     "Operate": {
-        "status": ("quorate.cli.status", "Show the leader, replication lag and fault tolerance."),
+        "status": (
+            "quorate.cli.status.command",
+            "Show the leader, replication lag and fault tolerance.",
+        ),
         "cluster": (
             "quorate.cli.cluster.group",
             "Add, remove and replace nodes, transfer leadership, and show cluster status.",
         ),
-        "groups": ("quorate.cli.groups", "Show several groups; spread or place paths among them."),
+        "groups": (
+            "quorate.cli.groups.group",
+            "Show several groups; spread or place paths among them.",
+        ),
         "access": (
             "quorate.cli.access.group",
             "Add users, and confine each team to a subtree with a quota.",

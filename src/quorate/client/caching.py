@@ -10,8 +10,8 @@ from copy import copy
 from functools import partial
 from typing import Final
 
-from quorate.client.core.cache import LOCKS, CacheCore
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.cache import LOCKS, CacheCore
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.driver import Driver
 from quorate.client.errors import ClientClosed, Refused, TimedOutUnreachable, shown_path
 from quorate.client.log import work_logger

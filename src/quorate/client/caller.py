@@ -9,10 +9,10 @@ import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
 
-from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.hooks.executor_calls import ExecutorCalls
+from quorate.client.hooks.statements import Action
 from quorate.client.log import work_logger
 from quorate.client.recipes.hold import Hold
-from quorate.client.statements import Action
 from quorate.errors import UsageError
 
 CALLS_OVERLAP: bool = True

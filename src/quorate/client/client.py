@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
-from quorate.client.address import (
+from quorate.client.config.address import (
     Duration,
     encode_path,
     from_timedelta,
@@ -18,10 +18,10 @@ from quorate.client.address import (
     positive,
 )
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.draft import condition_of, conditional
 from quorate.client.core.feed import FeedCore
-from quorate.client.core.parties import PartyCore
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.decoding import Decoding
@@ -37,6 +37,8 @@ from quorate.client.errors import (
     shown_path,
 )
 from quorate.client.feed import Feed
+from quorate.client.hooks.statements import entering, watched_exit
+from quorate.client.jobs.schedule import schedule_of
 from quorate.client.naming import keyed
 from quorate.client.placement import Groups, groups_of, in_turns, within_shard
 from quorate.client.races import Races
@@ -54,9 +56,7 @@ from quorate.client.recipes.objects import Handle, ObjectLink
 from quorate.client.recipes.setting import Setting
 from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
-from quorate.client.schedule import schedule_of
 from quorate.client.snapshot import Snapshot
-from quorate.client.statements import entering, watched_exit
 from quorate.client.transaction import Transaction, call_multi, discover_service, transact
 from quorate.client.values import (
     OPEN_ACL,
@@ -77,7 +77,7 @@ from quorate.protocol.groups import SPREAD
 from quorate.protocol.shards import ROOT_GROUP
 
 if TYPE_CHECKING:
-    from quorate.client.actor_handles import ActorHandle  # noqa: F401 - for the blocking twin
+    from quorate.client.actors.handles import ActorHandle  # noqa: F401 - for the blocking twin
     from quorate.client.core.merging.replica import ReplicaCore
     from quorate.client.recipes.merging import Replica
 
@@ -556,7 +556,7 @@ class Client:
 
     async def _unpin(self, wire_path: bytes, path: str, due_ms: int | None) -> None:
         with late_import():  # for groups
-            from quorate.client.core.routing.reshard import unpinning  # noqa: PLC0415
+            from quorate.client.core.groups.reshard import unpinning  # noqa: PLC0415
 
         with suppress(QuorateError):  # the delete has happened, and the owner's next move does this
             await self._call(unpinning(wire_path, path), self._left(due_ms))
@@ -659,7 +659,7 @@ class Client:
             Refused: the message says why it cannot move, or that the move was cancelled.
         """
         with late_import():  # for groups
-            from quorate.client.core.routing.reshard import ranges_in  # noqa: PLC0415
+            from quorate.client.core.groups.reshard import ranges_in  # noqa: PLC0415
 
         chosen = b"" if ranges is None else ranges_in(ranges)
         await self._reshard(
@@ -689,7 +689,7 @@ class Client:
         **options: Any,
     ) -> None:
         with late_import():  # for groups
-            from quorate.client.core.routing import messages, reshard  # noqa: PLC0415
+            from quorate.client.core.groups import messages, reshard  # noqa: PLC0415
 
         wire_path = encode_path(path, self._root)
         request = messages.reshard(wire_path, path, group, ranges, force=force)
@@ -1006,7 +1006,7 @@ class Client:
             delay_ms: the messages that are sent through this handle run no sooner than after this.
         """
         with late_import():  # loads msgspec
-            from quorate.client import actor_handles as handles  # noqa: PLC0415
+            from quorate.client.actors import handles  # noqa: PLC0415
 
         handle: A = handles.handle_of(
             handles.Scope(self._engine, self._root), key, cls, timeout_ms, delay_ms, idempotency_key
@@ -1023,7 +1023,7 @@ class Client:
         an ``idempotency_key`` and a ``delay_ms``.
         """
         with late_import():  # loads msgspec
-            from quorate.client import actor_handles as handles  # noqa: PLC0415
+            from quorate.client.actors import handles  # noqa: PLC0415
 
         scope = handles.Scope(self._engine, self._root)
         with handles.sending(method) as span:

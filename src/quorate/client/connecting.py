@@ -6,10 +6,10 @@ import ssl
 from collections.abc import Iterable
 from functools import partial
 
-from quorate.client.address import Duration
 from quorate.client.client import Client
+from quorate.client.config.address import Duration
+from quorate.client.config.settings import new_engine
 from quorate.client.engine import Engine
-from quorate.client.settings import new_engine
 from quorate.client.values import Sasl
 
 

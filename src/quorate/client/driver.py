@@ -26,14 +26,14 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeVar
 
-from quorate.client.core.calls import ParkedCall
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import Effects, SessionSettings
 from quorate.client.core.feed import FeedCore
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.lease import LOOKS_MIN
-from quorate.client.core.participant import Participant, Stage
-from quorate.client.core.parties import PartyCore
+from quorate.client.core.recipes.calls import ParkedCall
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant, Stage
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.rotation import Rotation
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, HANGUP_TIMEOUT_MS, SessionCore, session_of
@@ -47,8 +47,8 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     Unreachable,
 )
+from quorate.client.hooks.statements import NOTHING, Action
 from quorate.client.log import SessionLog, report_trial
-from quorate.client.statements import NOTHING, Action
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.late_imports import late_import
@@ -56,9 +56,9 @@ from quorate.objects.wire import RESULT
 from quorate.protocol.extensions import SocketAddress
 
 if TYPE_CHECKING:
+    from quorate.client.core.groups.router import Router
     from quorate.client.core.merging.replica import ReplicaCore
     from quorate.client.core.merging.replicas import Replicas
-    from quorate.client.core.routing.router import Router
 
 T = TypeVar("T")
 
@@ -752,7 +752,7 @@ class Driver(Environment, ABC):
     def _turn_routed(self) -> None:
         if self.router is None:
             with late_import():  # only for groups
-                from quorate.client.core.routing.router import Router  # noqa: PLC0415
+                from quorate.client.core.groups.router import Router  # noqa: PLC0415
 
             self.front = self.router = Router(self.core, self.now_ms())
         self._pending_effects.extend(self.router.take())

@@ -19,10 +19,11 @@ from functools import partial
 from typing import Any, TypeVar, cast
 
 from quorate.client import feed_host
-from quorate.client.core.contender import ContenderCore
+from quorate.client.config.tls import why_refused
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.feed import FeedCore
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.session import session_of
 from quorate.client.dialling import (
     CLOSED_BY_NODE,
@@ -36,8 +37,7 @@ from quorate.client.dialling import (
 )
 from quorate.client.driver import FORKED, OPEN_ALREADY, Driver, Link, Loop, Owner
 from quorate.client.errors import ClientClosed
-from quorate.client.pairing import JOB_CONTENDER
-from quorate.client.tls import why_refused
+from quorate.client.hooks.pairing import JOB_CONTENDER
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.extensions import SocketAddress

@@ -14,7 +14,7 @@ from random import Random, SystemRandom
 from typing import TypeAlias, TypeVar
 
 from quorate.client import clock, naming
-from quorate.client.address import Duration, milliseconds
+from quorate.client.config.address import Duration, milliseconds
 from quorate.client.core.effects import SessionSettings
 
 T = TypeVar("T")

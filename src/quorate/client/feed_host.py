@@ -10,7 +10,7 @@ from copy import copy
 from functools import partial
 
 from quorate.client.core.feed import NAME, FeedCore
-from quorate.client.core.participant import RETRY_MS
+from quorate.client.core.recipes.participant import RETRY_MS
 from quorate.client.core.requests import Callback
 from quorate.client.core.session import SessionCore
 from quorate.client.driver import Driver, wake_reader

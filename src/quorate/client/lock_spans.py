@@ -1,8 +1,8 @@
 """The spans of a lock, in both clients: one for the wait, and one for the hold.
 
 Neither is ever current. A hold may end in another task, thread or context than it began in
-(``pairing.py``), or without any code of its caller (``statements.py``); a current span would stay
-behind there. And the work of a leader would make one trace that lasts for weeks.
+(``hooks/pairing.py``), or without any code of its caller (``hooks/statements.py``); a current span
+would stay behind there. And the work of a leader would make one trace that lasts for weeks.
 
 Only ``Lock`` makes these spans, so the locks inside caches, jobs and actors have none.
 
@@ -16,8 +16,8 @@ import threading
 from contextlib import suppress
 
 from quorate.client import tracing
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.environment import Environment
 from quorate.client.errors import HoldLost, shown_path
 

@@ -10,8 +10,8 @@ import logging
 import traceback
 import weakref
 
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import Participant
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.session import SessionCore
 from quorate.client.values import Session, State
 

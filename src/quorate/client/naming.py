@@ -8,7 +8,7 @@ import socket
 from typing import Final
 from urllib.parse import quote
 
-from quorate.client.address import encode_path, join
+from quorate.client.config.address import encode_path, join
 from quorate.errors import UsageError
 
 NAME_CHARACTERS_MAX: Final = 200

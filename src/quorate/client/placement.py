@@ -14,7 +14,7 @@ from quorate.protocol.directory import NOWHERE
 from quorate.protocol.shards import ROOT_GROUP, is_within
 
 if TYPE_CHECKING:
-    from quorate.client.core.routing.router import Router
+    from quorate.client.core.groups.router import Router
 
 
 class Groups(NamedTuple):

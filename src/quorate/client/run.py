@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, cast
 
-from quorate.client.address import Duration, milliseconds
-from quorate.client.core.contender import ContenderCore
+from quorate.client.config.address import Duration, milliseconds
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.driver import Loop
 from quorate.client.recipes.hold import Hold
 from quorate.errors import UsageError

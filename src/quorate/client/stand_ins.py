@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 from urllib.parse import quote, unquote
 
-from quorate.client.address import encode_user, parse_hosts
+from quorate.client.config.address import encode_user, parse_hosts
 from quorate.client.core.effects import SessionSettings
 from quorate.client.environment import Target
 from quorate.errors import UsageError

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 from typing import Any, Final, Self, TypeVar
 
-from quorate.client.address import Duration, encode_path, from_timedelta
 from quorate.client.caller import CALLS_OVERLAP, checked_work
+from quorate.client.config.address import Duration, encode_path, from_timedelta
 from quorate.client.core import requests
 from quorate.client.core.draft import Draft, Reruns, created_stat, is_doubtful
 from quorate.client.engine import Engine

@@ -13,15 +13,15 @@ import struct
 import threading
 from typing import Any, Final, TypeVar
 
-from quorate.client.address import encode_path
+from quorate.client.config.address import encode_path
 from quorate.embedded.node_thread import NodeThread
 from quorate.errors import CallFailed, UsageError
 from quorate.objects.classes import ObjectClass, register
 from quorate.objects.running import Copy, History
 from quorate.objects.values import Unfit
 from quorate.objects.wire import BASE_BYTES_MAX
+from quorate.tree.store.znode import ObjectZnode
 from quorate.tree.tree import Tree
-from quorate.tree.znode import ObjectZnode
 
 T = TypeVar("T")
 

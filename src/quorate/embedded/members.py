@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from quorate.client import Client, Sasl, connect, sync
-from quorate.client.address import Duration, as_setting, milliseconds
+from quorate.client.config.address import Duration, as_setting, milliseconds
 from quorate.embedded.local_copies import LocalCopies
 from quorate.embedded.node_thread import NodeThread
 from quorate.errors import InvalidClass, NoQuorum, QuorateError, SettingsError, UsageError

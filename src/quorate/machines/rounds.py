@@ -14,9 +14,9 @@ from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
 from quorate.client.core import requests
+from quorate.client.core.groups import roster
+from quorate.client.core.groups.procedure import Context, Pause, Procedure, Role, Send
 from quorate.client.core.requests import Multi, Request
-from quorate.client.core.routing import roster
-from quorate.client.core.routing.procedure import Context, Pause, Procedure, Role, Send
 from quorate.client.errors import NoAuth, NodeExists, NoNode
 from quorate.client.values import CREATOR_ACL, READ_ACL, AclEntry, Stat, Znode
 from quorate.errors import QuorateError, RemoteProtocolError, UsageError, WrongDirectory

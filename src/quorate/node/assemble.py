@@ -43,8 +43,8 @@ from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 
 if TYPE_CHECKING:
-    from quorate.node.classes.kept_code import KeptCode
-    from quorate.node.classes.runners import Keeper
+    from quorate.node.objects.kept_code import KeptCode
+    from quorate.node.objects.runners import Keeper
 
 _BOOT_NONCE_BITS = 63
 _FIRST_LEVEL_WAIT_MS = 3_000
@@ -143,7 +143,7 @@ def keeper_for(settings: NodeSettings, *, is_program: bool) -> Iterator[Keeper |
     if not settings.objects and not (settings.data / CODE_NAME).is_dir():
         yield None
         return
-    from quorate.node.classes.runners import Keeper  # noqa: PLC0415 - only with classes
+    from quorate.node.objects.runners import Keeper  # noqa: PLC0415 - only with classes
 
     with closing(Keeper(settings.objects, settings.data, is_program=is_program)) as keeper:
         if not all(kind.is_shipped for kind in settings.objects):
@@ -160,7 +160,7 @@ def keep_code(settings: NodeSettings, recovered: Recovered, *, is_program: bool)
     """
     if not settings.objects and not (settings.data / CODE_NAME).is_dir():
         return None
-    from quorate.node.classes.kept_code import KeptCode  # noqa: PLC0415 - only with classes
+    from quorate.node.objects.kept_code import KeptCode  # noqa: PLC0415 - only with classes
 
     is_new = recovered.snapshot is None and not recovered.entries
     keeps_all = settings.log_archive_bytes > 0 or (settings.data / ARCHIVE_NAME).exists()

@@ -24,8 +24,8 @@ from quorate.events import AUDIT_LOG_FAILED
 from quorate.node.event_log import json_time
 from quorate.platforms import sync
 from quorate.protocol.zookeeper import format_permissions
-from quorate.service.audit_trail import GAP, AuditRecord, describe_identities
-from quorate.tree.footprint import acl_bytes
+from quorate.service.monitoring.audit_trail import GAP, AuditRecord, describe_identities
+from quorate.tree.limits.footprint import acl_bytes
 
 WAITING_BYTES_MAX = 64 << 20
 _RECORD_BYTES = 256  # in memory, without the path and the ACL

@@ -12,12 +12,12 @@ A collection then visits a few times ``LOT`` objects, whatever the tree's size. 
 frozen cycle is never freed. Freezing waits for the end of the loop's callback, which spares the
 cycles that libraries make within a call. All that live longer must be broken explicitly;
 ``tests/process/operation/test_churn.py`` looks for them. For those of replicated classes there is
-``classes/cycles.py``.
+``objects/cycles.py``.
 
 Higher thresholds alone would make full collections rarer, but no shorter.
 
-The pages of the tree (``tree/page.py``) come from the C library, and glibc returns only the top of
-its heap unless it is asked for the rest. A node asks when its tree or its connections have
+The pages of the tree (``tree/store/page.py``) come from the C library, and glibc returns only the
+top of its heap unless it is asked for the rest. A node asks when its tree or its connections have
 changed in size, when it comes to rest after many writes, and now and then while writes go on.
 That request does not reach the tops of the heaps that glibc makes for further threads, so all
 threads share one heap. They allocate under the GIL anyway.

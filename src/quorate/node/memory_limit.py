@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
-from quorate.tree.feed_ring import RING_BYTES_MAX
-from quorate.tree.footprint import OBJECT_FACTOR
-from quorate.tree.watches import WATCHES_MAX
+from quorate.tree.limits.footprint import OBJECT_FACTOR
+from quorate.tree.watching.feed_ring import RING_BYTES_MAX
+from quorate.tree.watching.watches import WATCHES_MAX
 
 WORKING_BYTES = 256 << 20
 """The interpreter, the log in memory, and the buffers of clients and peers."""

@@ -93,8 +93,8 @@ from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
 
 if TYPE_CHECKING:
-    from quorate.node.classes.runners import Keeper
     from quorate.node.listeners.dns import DnsListener
+    from quorate.node.objects.runners import Keeper
     from quorate.node.recorder import Recorder
 
 _RESERVED_DESCRIPTORS = 256  # WAL, snapshots, listeners, peer and admin connections

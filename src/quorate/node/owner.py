@@ -205,8 +205,8 @@ def _guarding_calls(node: Node) -> Iterator[None]:
     if not host.has_code:
         yield
         return
-    from quorate.node.classes.cycles import OBJECT_ZNODES, Cycles  # noqa: PLC0415 - with classes
-    from quorate.node.classes.signals import CallSignals  # noqa: PLC0415
+    from quorate.node.objects.cycles import OBJECT_ZNODES, Cycles  # noqa: PLC0415 - with classes
+    from quorate.node.objects.signals import CallSignals  # noqa: PLC0415
 
     signals = CallSignals(host, lambda: not node.server.is_serving())
     cycles = Cycles(

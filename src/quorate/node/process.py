@@ -53,8 +53,8 @@ from quorate.storage.notes import REMOVED_NAME, check_not_retired, load_members
 from quorate.storage.real_disk import RealDisk
 
 if TYPE_CHECKING:
-    from quorate.node.classes.runners import Keeper
     from quorate.node.node import Node
+    from quorate.node.objects.runners import Keeper
 
 _TICKET_RETRY_SECONDS = 3.0
 _HEAR_SECONDS = 5.0

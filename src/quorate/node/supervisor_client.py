@@ -1,4 +1,4 @@
-"""The connections of a node's supervisor; ``client/core/routing/supervisor.py`` decides."""
+"""The connections of a node's supervisor; ``client/core/groups/supervisor.py`` decides."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from typing import Final, Protocol
 
 from quorate import events
 from quorate.client.clock import now_ms
+from quorate.client.config.tls import renewing
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.routing.router import Router
-from quorate.client.core.routing.siblings import nodes_in
-from quorate.client.core.routing.supervisor import Supervisor
+from quorate.client.core.groups.router import Router
+from quorate.client.core.groups.siblings import nodes_in
+from quorate.client.core.groups.supervisor import Supervisor
 from quorate.client.driver import DRIVERS
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed
 from quorate.client.log import logger
-from quorate.client.tls import renewing
 from quorate.client.values import State
 from quorate.errors import QuorateError, SettingsError
 from quorate.node.settings.node_settings import NodeSettings

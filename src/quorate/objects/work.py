@@ -4,7 +4,7 @@
     runner -> node   Done       the effects of commands, and the answers to queries
     leader -> log    Outcome    those effects, and the sessions whose commands they are
 
-A *key* is the hash of a request, by which a node finds its effect (``tree/effects.py``).
+A *key* is the hash of a request, by which a node finds its effect (``tree/objects/effects.py``).
 ``Outcome`` and its parts are stored, and so belong to feature level 3.
 """
 

@@ -1,6 +1,6 @@
 """The client handshake: ConnectRequest and ConnectResponse.
 
-Encoding only: ``service/handshake.py`` checks the session id, password and zxid.
+Encoding only: ``service/sessions/handshake.py`` checks the session id, password and zxid.
 
     request    int protocolVersion | long lastZxidSeen | int timeOut | long sessionId
                | buffer passwd | [bool readOnly]

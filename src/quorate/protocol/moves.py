@@ -19,7 +19,7 @@ A supervisor's. ``export`` and ``strays`` are reads, and only one node can conti
     request    buffer ranges | boolean force | int group
     move       string path | int source | long number | int target | buffer ranges
 
-A negative group or target is an amendment (``tree/group/amendments.py``), or ``STOP``.
+A negative group or target is an amendment (``tree/groups/amendments.py``), or ``STOP``.
 
 BAD_VERSION says that the move or the walk is not the present one, and CONFLICT that it must wait.
 """

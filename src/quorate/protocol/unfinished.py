@@ -2,7 +2,7 @@
 
 Ten thousand connections that each send most of a 1 MiB request and then stall could exhaust a
 node's memory. So all connections record their buffered bytes here; a request that arrives whole
-costs nothing. ``service/admission.py`` decides which connections to close.
+costs nothing. ``service/limits/admission.py`` decides which connections to close.
 
 Invariant: ``since_ms`` has exactly the connections with buffered bytes; ``size_bytes`` is the sum.
 """

@@ -23,9 +23,9 @@ from quorate.recording.image import Fields, ImageError, ImageWriter, constants, 
 from quorate.recording.objects import TRANSIENT, Classes, Given, RecordedObjects, replayed_query
 from quorate.recording.recorded_server import RecordedServer
 from quorate.recording.tape import ANSWER, FOLD, Tape
-from quorate.service.authenticator import Credentials
+from quorate.service.access.authenticator import Credentials
 from quorate.service.client import Client
-from quorate.service.group_client import GroupClient
+from quorate.service.groups.client import GroupClient
 from quorate.service.server import CoordinationServer
 from quorate.service.settings import ServiceSettings
 

@@ -22,7 +22,7 @@ from quorate.objects.wire import OUT_OF_STEPS
 from quorate.recording.image import Fields, encode
 from quorate.recording.tape import ANSWER, Tape
 from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.tree.work import Work
+from quorate.tree.limits.work import Work
 
 TRANSIENT: Final[dict[type, Callable[[], Fields]]] = {
     Instance: lambda: dict.fromkeys(("_it", "_tracker", "_plain_data", "_conversion", "error")),

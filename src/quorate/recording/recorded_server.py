@@ -17,8 +17,8 @@ from quorate.recording.credentials import CredentialFilter
 from quorate.recording.image import encode
 from quorate.recording.tape import Tape
 from quorate.replication.turn import SnapshotJob
-from quorate.service.audit_trail import AuditRecord
 from quorate.service.controls import Control
+from quorate.service.monitoring.audit_trail import AuditRecord
 from quorate.service.server import CoordinationServer, ServerTurn
 
 

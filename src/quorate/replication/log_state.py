@@ -82,7 +82,7 @@ LEVEL_WITH_RECONCILING: Final = 3
 """Groups have doubts about their maps, and reconcile them."""
 
 LEVEL_WITH_FEEDS: Final = 3
-"""From this level on, a client may have the nodes keep their recent changes (``tree/feeds.py``)."""
+"""From this level on, a client may have the nodes keep their recent changes for feeds."""
 
 LEVEL_WITH_MARKS: Final = 3
 """From this level on, the log records what each member has acknowledged (``marks.py``)."""
@@ -91,10 +91,10 @@ LEVEL_WITH_EPHEMERALS_MAX: Final = 3
 """From this level on, a session has at most ``EPHEMERALS_MAX`` ephemeral znodes."""
 
 LEVEL_WITH_AMENDMENTS: Final = 3
-"""From this level on, a group pins paths and ends spreads (``tree/group/amendments.py``)."""
+"""From this level on, a group pins paths and ends spreads (``tree/groups/amendments.py``)."""
 
 LEVEL_WITH_ACCESS: Final = 3
-"""From this level on, a tree may have an access policy (``tree/gate.py``)."""
+"""From this level on, a tree may have an access policy (``tree/access/gate.py``)."""
 
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000

@@ -17,7 +17,7 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.runpage.labels import WITH_ID, requests_in
 from quorate.runpage.writer import RunWriter
 from quorate.service.batch import Frames, read_runs
-from quorate.tree.group.ledger import Ledger
+from quorate.tree.groups.ledger import Ledger
 from quorate.tree.tree import Tree
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.service.connections import Connections
 from quorate.service.read_only_mode import ReadOnlyMode
-from quorate.service.session_tracker import SessionTracker
+from quorate.service.sessions.tracker import SessionTracker
 
 
 class Availability:

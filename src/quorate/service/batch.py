@@ -31,7 +31,7 @@ Credentials are never in a batch: an identity is the digest, not the password.
 EXPIRE records its proposer's log time and epoch, and the owner of each session. It has no effect if
 it is forwarded to the next leader, arrives late, or races with a new attachment of the session.
 With the time ``DISCONNECT_ONLY`` it is always late, so it changes no replicated state in any
-release; it only closes the sessions' connections (``session_tracker.py``).
+release; it only closes the sessions' connections (``sessions/tracker.py``).
 
 Invariant: ``read_run`` returns a run whose fields all lie within the payload, or raises; frames
 inside a run are checked on arrival (``protocol/connection.py``).
@@ -48,8 +48,8 @@ from quorate.errors import RemoteProtocolError
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.protocol.cuts import SHORT_WAIT_MS
 from quorate.protocol.handshake import PASSWORD_BYTES
-from quorate.tree.audits import Audit
-from quorate.tree.classes import Switch
+from quorate.tree.objects.audits import Audit
+from quorate.tree.objects.classes import Switch
 
 FRAMES: Final = 1
 OPEN: Final = 2

@@ -17,8 +17,8 @@ write after everything that was committed when the read arrived.
 
 A write is admitted only while ``pending`` holds fewer than ``READS_AHEAD_MAX`` reads. They are
 answered before it is applied, even if the output buffer is full, so this limit bounds that buffer.
-Nor can they wait for a later turn then (``turn_budget.py``), so a costly read holds a write back.
-So does a failed login, whose answer closes the connection.
+Nor can they wait for a later turn then (``limits/turn_budget.py``), so a costly read holds a write
+back. So does a failed login, whose answer closes the connection.
 
 A reconfiguration waits for a read barrier, then for the membership change (``wait_on``). It counts
 as two syncs, the second ending with its reply, so no later write of the client enters the log
@@ -45,12 +45,12 @@ from quorate.protocol.connection import ClientConnection, FrameKind, FrameList
 from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import OpCode
-from quorate.service.authenticator import Credentials
-from quorate.service.counters import Traffic
+from quorate.service.access.authenticator import Credentials
+from quorate.service.limits.turn_budget import TurnBudget
+from quorate.service.monitoring.counters import Traffic
 from quorate.service.read_barriers import ReadBarriers
-from quorate.service.turn_budget import TurnBudget
-from quorate.tree.queries import Query
-from quorate.tree.sessions import Session
+from quorate.tree.objects.queries import Query
+from quorate.tree.sessions.sessions import Session
 
 READS_AHEAD_MAX: Final = 64
 

@@ -35,9 +35,9 @@ from quorate.protocol.zookeeper import OpCode, encode_request
 from quorate.service.batch import Frames, Open
 from quorate.service.settings import ServiceSettings
 from quorate.tree.paths import CONFIG
-from quorate.tree.sessions import Session
+from quorate.tree.sessions.sessions import Session
+from quorate.tree.store.znode import Znode
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode
 
 WRITER_CONNECTION: Final = 0
 """Connection number of the writer's sessions; client connections count from 1."""

@@ -14,21 +14,21 @@ from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.handshake import ConnectRequest
 from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, Xid, encode_reply
-from quorate.service.admission import AdmissionControl
-from quorate.service.authenticator import Credentials
+from quorate.service.access.authenticator import Credentials
 from quorate.service.client import READS_AHEAD_MAX, Client, RequestHandler
-from quorate.service.counters import ClosedConnection, Counters
-from quorate.service.group_client import GroupClient, LockWaits
+from quorate.service.groups.client import GroupClient, LockWaits
+from quorate.service.limits.admission import AdmissionControl
+from quorate.service.limits.turn_budget import TurnBudget
+from quorate.service.monitoring.counters import ClosedConnection, Counters
 from quorate.service.read_barriers import ReadBarriers
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.settings import ServiceSettings
 from quorate.service.submissions import Submissions
-from quorate.service.turn_budget import TurnBudget
-from quorate.tree.commit_wait import CommitWait
-from quorate.tree.feeds import Feeds
-from quorate.tree.queries import Query
-from quorate.tree.watches import ClientWatches
-from quorate.tree.work import REQUEST_WORK
+from quorate.tree.cuts.commit_wait import CommitWait
+from quorate.tree.limits.work import REQUEST_WORK
+from quorate.tree.objects.queries import Query
+from quorate.tree.watching.feeds import Feeds
+from quorate.tree.watching.watches import ClientWatches
 
 WRITES_MAX: Final = 1_024
 """Connections written to in one turn: an event may be for all, and each takes a system call."""

@@ -18,10 +18,10 @@ from typing import Final, NamedTuple, TypeVar
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, MEMBER, SHARED, queue
 from quorate.service.server import CoordinationServer
-from quorate.tree.acl import READ, Acl
-from quorate.tree.rights import LOOK_UP
+from quorate.tree.access.acl import READ, Acl
+from quorate.tree.access.rights import LOOK_UP
+from quorate.tree.store.znode import Znode, is_public
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode, is_public
 
 T = TypeVar("T")
 

@@ -16,10 +16,10 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Ran
 from quorate.service.client import Client, Due, RequestHandler
 from quorate.service.connections import Connections
-from quorate.service.data_cap import DataCap
-from quorate.service.group_member import GroupMember
-from quorate.service.runner_schedule import RunnerSchedule
-from quorate.service.session_tracker import SessionTracker
+from quorate.service.groups.member import GroupMember
+from quorate.service.limits.data_cap import DataCap
+from quorate.service.objects.runner_schedule import RunnerSchedule
+from quorate.service.sessions.tracker import SessionTracker
 from quorate.service.submissions import Submissions
 from quorate.tree.parking import RUNNER
 from quorate.tree.tree import Tree

@@ -8,27 +8,27 @@ from quorate.protocol.connection import FrameKind
 from quorate.protocol.extensions import Granted, encode_granted, parse_negotiate
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, encode_reply
-from quorate.service.authenticator import Authenticator
+from quorate.service.access.authenticator import Authenticator
 from quorate.service.availability import Availability
 from quorate.service.client import Client, RequestHandler
 from quorate.service.config_znode import members_znode
 from quorate.service.connections import Connections
-from quorate.service.group_member import GroupMember
-from quorate.service.hangups import grant_hangup_ms
+from quorate.service.groups.member import GroupMember
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.refusal_order import may_follow, note_refused
+from quorate.service.sessions.hangups import grant_hangup_ms
 from quorate.service.settings import ServiceSettings
 from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
-from quorate.tree.acl import WRITE
-from quorate.tree.logins import with_identity
-from quorate.tree.once import reply_to_refused
+from quorate.tree.access.acl import WRITE
+from quorate.tree.access.logins import with_identity
+from quorate.tree.limits.work import NAME_WORK
 from quorate.tree.paths import CONFIG
 from quorate.tree.refused import Refused
-from quorate.tree.sessions import Session
+from quorate.tree.sessions.once import reply_to_refused
+from quorate.tree.sessions.sessions import Session
+from quorate.tree.store.znode import encode_stat
 from quorate.tree.tree import Tree
-from quorate.tree.watches import ClientWatches
-from quorate.tree.work import NAME_WORK
-from quorate.tree.znode import encode_stat
+from quorate.tree.watching.watches import ClientWatches
 
 _NEEDS_QUORUM: Final = frozenset({FrameKind.WRITES, FrameKind.SYNC, FrameKind.RECONFIG})
 _OVER_LIMIT: Final = {

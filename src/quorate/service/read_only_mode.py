@@ -28,7 +28,7 @@ from quorate.protocol.handshake import PASSWORD_BYTES, ConnectRequest
 from quorate.service.batch import Identity
 from quorate.service.client import Client
 from quorate.service.relay import Relay
-from quorate.tree.sessions import Owner, Session
+from quorate.tree.sessions.sessions import Owner, Session
 
 READ_ONLY_AFTER_MS: Final = 2_000
 """Longer than an election, so that an election disconnects no client."""

@@ -23,10 +23,10 @@ from quorate.errors import RemoteProtocolError, UsageError
 from quorate.protocol.jute import Reader
 from quorate.protocol.members_text import decode_members, parse_servers
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, Permission
-from quorate.service.audit_trail import describe_identities
+from quorate.service.monitoring.audit_trail import describe_identities
 from quorate.tree.refused import Refused
-from quorate.tree.sessions import Session
-from quorate.tree.znode import Znode
+from quorate.tree.sessions.sessions import Session
+from quorate.tree.store.znode import Znode
 
 OUTSTANDING_MAX: Final = 16
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from quorate.protocol.integers import int32_at
 from quorate.service.client import Client
-from quorate.tree.once import serials_of
+from quorate.tree.sessions.once import serials_of
 
 
 def note_refused(client: Client, frames: bytes) -> None:

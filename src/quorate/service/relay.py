@@ -15,10 +15,10 @@ from quorate.protocol import merging_rows as rows
 from quorate.protocol.jute import Reader, encode_buffer
 from quorate.protocol.merging import Delta, encode_deltas, read_deltas
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode
-from quorate.tree import merging
-from quorate.tree.acl import READ, WRITE
+from quorate.tree.access.acl import READ, WRITE
+from quorate.tree.merging import exchanges
 from quorate.tree.refused import Refused
-from quorate.tree.sessions import Session
+from quorate.tree.sessions.sessions import Session
 from quorate.tree.state import State
 from quorate.tree.writes import require
 
@@ -47,7 +47,7 @@ class Relay:
         state.gate.require(session, path, WRITE if given else READ)
         if state.group is not None and not state.group.owns(path):
             raise Refused(ErrorCode.NO_NODE)
-        znode = merging.find(state, session, path)
+        znode = exchanges.find(state, session, path)
         if given:
             require(znode.acl, WRITE, session)
             self._keep(path, given)
@@ -60,7 +60,7 @@ class Relay:
             if delta.revision > known.get(name, 0) and size_bytes < TURN_BYTES_MAX:
                 news.append(delta)
                 size_bytes += _size_of(path, delta)
-        changes = merging.encode_changes(state, path, znode, min(since, znode.mzxid))
+        changes = exchanges.encode_changes(state, path, znode, min(since, znode.mzxid))
         return changes + encode_deltas(news)
 
     def receive(self, notice: bytes) -> None:

@@ -11,10 +11,10 @@ from hashlib import sha256
 
 from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.handshake import PASSWORD_BYTES
-from quorate.service.data_cap import DataCap
-from quorate.tree import cuts
-from quorate.tree.group import reconciling
-from quorate.tree.sessions import STAGED
+from quorate.service.limits.data_cap import DataCap
+from quorate.tree.cuts import cuts
+from quorate.tree.groups import reconciling
+from quorate.tree.sessions.sessions import STAGED
 from quorate.tree.tree import Tree
 
 

@@ -41,7 +41,6 @@ from quorate.replication.replica import Replica
 from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
-from quorate.service.audit_trail import AuditRecord, take_records
 from quorate.service.batch import BackupCut
 from quorate.service.config_znode import Member, members_znode
 from quorate.service.controls import (
@@ -62,17 +61,11 @@ from quorate.service.controls import (
     StoppedListening,
     UsersRemoved,
 )
-from quorate.service.counters import ChangedTimeout, ClosedConnection
-from quorate.service.data_cap import NO_CAP
-from quorate.service.object_upkeep import NOTICES, ObjectUpkeep
-from quorate.service.onlookers import Onlookers
-from quorate.service.read_only_mode import READ_ONLY_MODE
-from quorate.service.reconfigurations import ReconfigRequest
-from quorate.service.relay import RELAYED
-from quorate.service.restore_gap import RestoreGap
-from quorate.service.service import ClientService
-from quorate.service.settings import ServiceSettings
-from quorate.service.status import (
+from quorate.service.idle_followers import Onlookers
+from quorate.service.limits.data_cap import NO_CAP
+from quorate.service.monitoring.audit_trail import AuditRecord, take_records
+from quorate.service.monitoring.counters import ChangedTimeout, ClosedConnection
+from quorate.service.monitoring.status import (
     client_fields,
     clock_fields,
     data_fields,
@@ -82,9 +75,16 @@ from quorate.service.status import (
     membership_fields,
     object_fields,
 )
-from quorate.tree.group import reconciling
-from quorate.tree.group.backup import Armed
-from quorate.tree.quotas import Excess
+from quorate.service.objects.upkeep import NOTICES, ObjectUpkeep
+from quorate.service.read_only_mode import READ_ONLY_MODE
+from quorate.service.reconfigurations import ReconfigRequest
+from quorate.service.relay import RELAYED
+from quorate.service.restore_gap import RestoreGap
+from quorate.service.service import ClientService
+from quorate.service.settings import ServiceSettings
+from quorate.tree.groups import reconciling
+from quorate.tree.groups.backup import Armed
+from quorate.tree.limits.quotas import Excess
 
 _FORWARD: Final = int(Channel.FORWARD)
 _NOTICE: Final = int(Channel.NOTICE)

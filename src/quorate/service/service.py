@@ -20,33 +20,33 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.connection import FrameKind
 from quorate.protocol.four_letter import ServiceStatistics
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, ErrorCode, Xid
-from quorate.service.audit_trail import make_tree
-from quorate.service.authenticator import BEFORE_AUTH, Authenticator
+from quorate.service.access.authenticator import BEFORE_AUTH, Authenticator
+from quorate.service.access.departures import Departures
 from quorate.service.availability import Availability
 from quorate.service.batch import AddIdentities, Frames, Open, encode_frames_head
 from quorate.service.client import Client, RequestHandler
 from quorate.service.config_znode import ConfigZnodeWriter
 from quorate.service.connections import Connections
-from quorate.service.data_cap import DataCap
-from quorate.service.departures import Departures
-from quorate.service.four_letter_words import FourLetterWords
-from quorate.service.group_client import LockWaits
-from quorate.service.group_member import GroupMember
-from quorate.service.handshake import Handshakes
-from quorate.service.parking_room import ParkingRoom
+from quorate.service.groups.client import LockWaits
+from quorate.service.groups.member import GroupMember
+from quorate.service.limits.data_cap import DataCap
+from quorate.service.limits.parking_room import ParkingRoom
+from quorate.service.limits.turn_budget import TurnBudget
+from quorate.service.monitoring.audit_trail import make_tree
+from quorate.service.monitoring.four_letter_words import FourLetterWords
+from quorate.service.objects.runner_schedule import RunnerSchedule
 from quorate.service.rare_requests import RareRequests
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
-from quorate.service.runner_schedule import RunnerSchedule
-from quorate.service.session_expiry import SessionExpiry
+from quorate.service.sessions.expiry import SessionExpiry
+from quorate.service.sessions.handshake import Handshakes
 from quorate.service.settings import ServiceSettings
 from quorate.service.state_machine import TreeStateMachine
 from quorate.service.submissions import Submissions
-from quorate.service.turn_budget import TurnBudget
-from quorate.tree.cuts import sweep_views
+from quorate.tree.cuts.cuts import sweep_views
+from quorate.tree.limits.work import REQUEST_WORK
 from quorate.tree.tree import Tree
-from quorate.tree.watches import ClientWatches
-from quorate.tree.work import REQUEST_WORK
+from quorate.tree.watching.watches import ClientWatches
 
 _FRAME_WORK: Final = REQUEST_WORK // 4
 """To find a request in a chunk, and to queue it."""

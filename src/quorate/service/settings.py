@@ -14,11 +14,11 @@ from quorate.protocol.directory import GROUP_NUMBER_MAX
 from quorate.protocol.four_letter import ALLOWED_WORDS
 from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX
-from quorate.service.session_clock import BUCKET_MS
-from quorate.tree.feed_ring import RING_BYTES_MAX
-from quorate.tree.table import DEFAULT_PACKING, Packing
-from quorate.tree.watches import WATCHES_MAX
-from quorate.tree.work import TURN_WORK
+from quorate.service.sessions.clock import BUCKET_MS
+from quorate.tree.limits.work import TURN_WORK
+from quorate.tree.store.table import DEFAULT_PACKING, Packing
+from quorate.tree.watching.feed_ring import RING_BYTES_MAX
+from quorate.tree.watching.watches import WATCHES_MAX
 
 OUTPUT_BYTES_MAX = 1 << 20
 OWN_TIMEOUT_MIN_MS = 1_500
@@ -46,9 +46,10 @@ class ServiceSettings:
         connection_requests_max: held requests above which a connection is paused.
         outstanding_bytes_max: limit on unanswered bytes of all connections together.
         overload_bytes: unanswered write bytes above which fair queueing starts; the log's pipeline
-            then holds up to eight times as much (``fair_queue.py``).
+            then holds up to eight times as much (``limits/fair_queue.py``).
         output_bytes_max: answers to reads queued on one connection before others wait.
-        turn_work_max: work for clients after which a turn lets the rest wait (``turn_budget.py``).
+        turn_work_max: work for clients after which a turn lets the rest wait
+            (``limits/turn_budget.py``).
         watches_per_connection_max: a connection that asks for more is closed; 0 for no limit.
         watches_max: limit for all together; the connection with the most is closed.
         feed_bytes_max: of the recent changes that feeds read; a page is a fixed part of it.

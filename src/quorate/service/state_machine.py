@@ -16,6 +16,7 @@ from typing import Final
 from quorate.errors import InvariantBroken
 from quorate.protocol.connection import FrameKind
 from quorate.replication.state_machine import ApplyContext
+from quorate.service.access.departures import Departures
 from quorate.service.batch import (
     FRAMES,
     FRAMES_HEAD,
@@ -35,19 +36,18 @@ from quorate.service.batch import (
 from quorate.service.client import RequestHandler
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter
 from quorate.service.connections import Connections
-from quorate.service.data_cap import DataCap
-from quorate.service.departures import Departures
-from quorate.service.group_member import GroupMember
-from quorate.service.handshake import Handshakes
+from quorate.service.groups.member import GroupMember
+from quorate.service.limits.data_cap import DataCap
+from quorate.service.objects.runner_schedule import RunnerSchedule
 from quorate.service.parking_state_machine import ParkingStateMachine
 from quorate.service.rare_requests import RareRequests
-from quorate.service.runner_schedule import RunnerSchedule
-from quorate.service.session_expiry import SessionExpiry
+from quorate.service.sessions.expiry import SessionExpiry
+from quorate.service.sessions.handshake import Handshakes
 from quorate.service.submissions import Submissions
-from quorate.tree.audits import Audit
-from quorate.tree.classes import Switch
-from quorate.tree.logins import has_void_password
-from quorate.tree.sessions import Owner
+from quorate.tree.access.logins import has_void_password
+from quorate.tree.objects.audits import Audit
+from quorate.tree.objects.classes import Switch
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.tree import Tree
 
 _FRAMES_HEAD_BYTES: Final = FRAMES_HEAD.size

@@ -6,7 +6,7 @@ Invariant: runs of one connection are submitted in the order in which ``Client``
 from __future__ import annotations
 
 from quorate.service.batch import Run, encode_frames_head, encode_run
-from quorate.service.fair_queue import FairQueue
+from quorate.service.limits.fair_queue import FairQueue
 
 
 class Submissions:

@@ -25,9 +25,9 @@ from quorate.protocol.zookeeper import (
     encode_reply,
 )
 from quorate.service.client import Client
-from quorate.service.group_client import GroupClient
+from quorate.service.groups.client import GroupClient
 from quorate.tree.tree import Tree
-from quorate.tree.watches import ClientWatches, Kind
+from quorate.tree.watching.watches import ClientWatches, Kind
 
 _NO_ERROR_RESPONSE: Final = bytes(4)
 """addWatch answers with a body, an ``ErrorResponse`` of 0; clients check lengths."""

@@ -18,7 +18,7 @@ from quorate.actors.core.worker import WorkerCore
 from quorate.actors.instance import Instance, Kind
 from quorate.actors.serving import Worker, worker
 from quorate.client import Client, connect
-from quorate.client.address import Duration, from_timedelta, positive
+from quorate.client.config.address import Duration, from_timedelta, positive
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.receipts import KEEP_MS
 from quorate.errors import QuorateError, UsageError

@@ -9,9 +9,9 @@ from functools import partial
 from typing import Final
 
 from quorate.client import stand_ins, sync
+from quorate.client.config.hosts import read_hosts
+from quorate.client.config.settings import AUTH_VARIABLE, SERVERS_VARIABLE, TLS_VARIABLES
 from quorate.client.errors import AuthFailed
-from quorate.client.hosts import read_hosts
-from quorate.client.settings import AUTH_VARIABLE, SERVERS_VARIABLE, TLS_VARIABLES
 from quorate.errors import UsageError
 from quorate.testing.server import QuorateServer
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from quorate.client import job_work
-from quorate.client.core.participant import Stage
-from quorate.client.hosts import read_hosts
-from quorate.client.job_work import Worker
+from quorate.client.config.hosts import read_hosts
+from quorate.client.core.recipes.participant import Stage
+from quorate.client.jobs import work
+from quorate.client.jobs.work import Worker
 
 
 class DatedJobs:
@@ -21,13 +21,13 @@ class DatedJobs:
     @contextmanager
     def adopting(self) -> Iterator[None]:
         """Give the date to the jobs that are open, and to those that open during the block."""
-        job_work.ON_OPEN.append(self._adopt)
+        work.ON_OPEN.append(self._adopt)
         try:
-            for worker in list(job_work.WORKERS):
+            for worker in list(work.WORKERS):
                 self._adopt(worker)
             yield
         finally:
-            job_work.ON_OPEN.remove(self._adopt)
+            work.ON_OPEN.remove(self._adopt)
 
     def _adopt(self, worker: Worker) -> None:
         if self._endpoints & worker.endpoints and not worker.is_inherited:

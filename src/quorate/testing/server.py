@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Final, Self
 from weakref import WeakKeyDictionary
 
-from quorate.client.address import as_setting
+from quorate.client.config.address import as_setting
 from quorate.compiling.sources import VARIABLE
 from quorate.errors import QuorateError, UsageError
 from quorate.platforms import require_posix

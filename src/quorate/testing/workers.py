@@ -17,10 +17,11 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
 from quorate.actors import serving
-from quorate.client import ClientClosed, NoNode, actor_host
-from quorate.client.actor_host import DriverHost
-from quorate.client.core.cluster_date import ClusterDate
-from quorate.client.hosts import read_hosts
+from quorate.client import ClientClosed, NoNode
+from quorate.client.actors import host as actor_host
+from quorate.client.actors.host import DriverHost
+from quorate.client.config.hosts import read_hosts
+from quorate.client.core.jobs.cluster_date import ClusterDate
 from quorate.errors import UsageError
 from quorate.protocol.actor_layout import RECEIPTS, Actor, folder_of
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.tree.znode import Stored
+from quorate.tree.store.znode import Stored
 
 
 class ChangeListener:

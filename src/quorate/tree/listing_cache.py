@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from quorate.protocol.jute import INT
-from quorate.tree.znode import Znode
+from quorate.tree.store.znode import Znode
 
 BYTES_MAX: Final = 32 << 20
 KEEP_MS: Final = 5_000

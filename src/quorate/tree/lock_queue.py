@@ -6,7 +6,7 @@ So it covers kazoo's contenders and those of other nodes too.
 
 The node decides only for a regular queue. Whatever needs a contender to act is *irregular*: the
 delay marker of a lost hold, Curator's names, another number of permits. While one of these exists,
-contenders list the queue (``client/core/contender.py``).
+contenders list the queue (``client/core/recipes/contender.py``).
 
 Invariant: every admitted contender has a lower number than every waiting one.
 """
@@ -19,9 +19,9 @@ from typing import Final
 
 from quorate.protocol.lock_grants import BLOCKED, GRANTED, UNDECIDED
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place, queue
-from quorate.tree.table import Table
-from quorate.tree.work import REQUEST_WORK, Work
-from quorate.tree.znode import Stored, Znode
+from quorate.tree.limits.work import REQUEST_WORK, Work
+from quorate.tree.store.table import Table
+from quorate.tree.store.znode import Stored, Znode
 
 CHILDREN_MAX: Final = 20_000
 """No index is built for a path with more children, since that happens within one turn."""

@@ -18,14 +18,15 @@ from quorate.protocol.groups import read_id, read_longs
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.moves import Move, read_move
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode
-from quorate.tree import cache_locks, writes
-from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
+from quorate.tree import writes
+from quorate.tree.access import cache_locks
+from quorate.tree.access.acl import OPEN_ACL, Acl, Entry, read_acl
+from quorate.tree.limits.work import Work
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
 from quorate.tree.state import State, Transaction
-from quorate.tree.watch_events import DeferredWatches
-from quorate.tree.work import Work
-from quorate.tree.znode import Stored, Znode, encode_stat
+from quorate.tree.store.znode import Stored, Znode, encode_stat
+from quorate.tree.watching.watch_events import DeferredWatches
 
 _ERROR: Final = -1
 """The type of an error result."""
@@ -76,7 +77,7 @@ class SetAcl(NamedTuple):
 
 
 class HandOver(NamedTuple):
-    """Applied by ``group/hand_over.py``."""
+    """Applied by ``groups/hand_over.py``."""
 
     path: bytes
     move: Move
@@ -85,7 +86,7 @@ class HandOver(NamedTuple):
 
 
 class Regroup(NamedTuple):
-    """Applied by ``group/roster.py``."""
+    """Applied by ``groups/roster.py``."""
 
     path: bytes
     group: int

@@ -2,8 +2,8 @@
 
 A write that meets a lock (docs/internals/groups-protocol.md) is *parked* with all later writes of
 its session, and so is the end of a session. So is a write that needs users' code, until the log has
-its effect (``effects.py``). ``service/parking_state_machine.py`` then applies them, session by
-session. An attachment drops them: they were not answered, so they may be lost.
+its effect (``objects/effects.py``). ``service/parking_state_machine.py`` then applies them, session
+by session. An attachment drops them: they were not answered, so they may be lost.
 
 Invariants:
     * a session's parked frames are from its present owner, in the order in which they were sent
@@ -23,8 +23,8 @@ from quorate.protocol.zookeeper import OpCode, encode_request
 
 PARKED_BYTES_MAX: Final = 128 << 20
 """A last resort, for writes that were on their way when a lock was taken: nodes hold back others
-long before (``service/parking_room.py``). A session that would pass it loses its parked writes, and
-its connection.
+long before (``service/limits/parking_room.py``). A session that would pass it loses its parked
+writes, and its connection.
 """
 
 RUNNER: Final = b"runner"

@@ -25,20 +25,20 @@ from quorate.protocol.zookeeper import (
     ErrorCode,
     OpCode,
 )
-from quorate.tree import access_requests, cache_locks, merging, object_calls
-from quorate.tree.acl import ADMIN, OPEN_ACL, READ
+from quorate.tree.access import cache_locks, requests
+from quorate.tree.access.acl import ADMIN, OPEN_ACL, READ
+from quorate.tree.access.logins import without_notes
+from quorate.tree.access.rights import ACTORS_SECRET, LOOK_UP
+from quorate.tree.limits.work import NAME_WORK, REQUEST_WORK
 from quorate.tree.listing_cache import encode_names
 from quorate.tree.lock_queue import is_ephemeral, verdict_on
-from quorate.tree.logins import without_notes
+from quorate.tree.merging import exchanges
+from quorate.tree.objects import calls
 from quorate.tree.paths import ROOT
 from quorate.tree.refused import Refused
-from quorate.tree.rights import ACTORS_SECRET, LOOK_UP
-from quorate.tree.sessions import Session
+from quorate.tree.sessions.sessions import Session
 from quorate.tree.state import State
-from quorate.tree.watch_events import Watches
-from quorate.tree.work import NAME_WORK, REQUEST_WORK
-from quorate.tree.writes import require
-from quorate.tree.znode import (
+from quorate.tree.store.znode import (
     RECORD,
     Stored,
     Znode,
@@ -48,6 +48,8 @@ from quorate.tree.znode import (
     shown_data,
     unpack,
 )
+from quorate.tree.watching.watch_events import Watches
+from quorate.tree.writes import require
 
 _DATA_HEAD: Final = Struct(">iiqii").pack  # frame length, xid, zxid, error, length of the data
 _CACHED_HEAD: Final = Struct(">iiq").pack  # frame length, xid, zxid
@@ -142,7 +144,7 @@ def _refuse_get_data(frame: bytes) -> Refused:
 
 
 def _encode_packed_data(xid: int, zxid: int, record: bytes, data_at: int) -> bytes:
-    """A whole getData reply, sliced from a packed record (see ``znode.py``)."""
+    """A whole getData reply, sliced from a packed record (see ``store/znode.py``)."""
     size = data_size_of(record)
     head = _DATA_HEAD(_STAT_REPLY_SIZE + 4 + size, xid, zxid, 0, size)
     # Compiled, this takes half the time of a join.
@@ -407,7 +409,7 @@ def _who_am_i(request: Request, reader: Reader) -> bytes:
 
 
 def _ask(request: Request, reader: Reader) -> bytes:
-    answer = object_calls.ask(request.state, request.session, reader.data, reader.at)
+    answer = calls.ask(request.state, request.session, reader.data, reader.at)
     return answer and request.reply(answer)
 
 
@@ -416,10 +418,10 @@ def _changes(request: Request, reader: Reader) -> bytes:
         path, since, watch = reader.string(), reader.int64(), reader.boolean()
     except RemoteProtocolError:
         raise Refused(ErrorCode.MARSHALLING_ERROR) from None
-    znode = merging.find(request.state, request.session, path)
+    znode = exchanges.find(request.state, request.session, path)
     if watch and request.watcher is not None:
         request.watches.add(request.watches.data, path, request.watcher)
-    return request.reply(merging.encode_changes(request.state, path, znode, since))
+    return request.reply(exchanges.encode_changes(request.state, path, znode, since))
 
 
 def _may_hold(request: Request, reader: Reader) -> bytes:
@@ -441,7 +443,7 @@ def _may_hold(request: Request, reader: Reader) -> bytes:
 
 
 def _get_access(request: Request, reader: Reader) -> bytes:
-    return request.reply(access_requests.answer(request.state, request.session, reader))
+    return request.reply(requests.answer(request.state, request.session, reader))
 
 
 def encode_stat_reply(xid: int, zxid: int, znode: Stored) -> bytes:

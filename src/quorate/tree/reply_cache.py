@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.tree.listing_cache import ListingCache
-from quorate.tree.znode import Stored
+from quorate.tree.store.znode import Stored
 
 ENTRIES_MAX: Final = 1_000
 ENTRY_BYTES_MAX: Final = 2_048

@@ -23,16 +23,20 @@ from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_IMPORTS
-from quorate.tree import access_requests, cuts, feeds, merging, object_calls, objects, parked_calls
-from quorate.tree.acl import OPEN_ACL, Acl, Entry, InternedAcls, read_acl
-from quorate.tree.group import commit
+from quorate.tree.access import requests
+from quorate.tree.access.acl import OPEN_ACL, Acl, Entry, InternedAcls, read_acl
+from quorate.tree.cuts import cuts
+from quorate.tree.groups import commit
+from quorate.tree.merging import exchanges
 from quorate.tree.multi import MULTI_PARTS, ZOOKEEPER_PARTS, apply_multi, read_create, read_multi
-from quorate.tree.once import Handler, once_handler
+from quorate.tree.objects import calls, parked_calls, znodes
 from quorate.tree.reads import encode_stat_reply
 from quorate.tree.refused import Blocked, Refused
+from quorate.tree.sessions.once import Handler, once_handler
 from quorate.tree.state import State, Transaction
+from quorate.tree.store.znode import encode_stat
+from quorate.tree.watching import feeds
 from quorate.tree.writes import create, delete, end_session, raise_counter, set_acl, set_data
-from quorate.tree.znode import encode_stat
 
 _REPLY_PACK: Final = REPLY_HEADER.pack
 _PATH_REPLY: Final = Struct(">iiqii").pack  # frame length, xid, zxid, error, length of the path
@@ -218,8 +222,8 @@ def _table(once: dict[int, Handler]) -> dict[int, Handler]:
         **_OF_LEVEL_2,
         OpCode.CLOSE_SESSION: apply_close_session,
         OpCode.ONCE: wrapper,
-        OpCode.EXCHANGE: merging.apply_exchange,  # its deltas have numbers of their own
-        OpCode.SET_ACCESS: access_requests.apply_set_access,  # and a policy has its version
+        OpCode.EXCHANGE: exchanges.apply_exchange,  # its deltas have numbers of their own
+        OpCode.SET_ACCESS: requests.apply_set_access,  # and a policy has its version
         OpCode.START_FEEDS: feeds.apply_start,
     }
 
@@ -245,14 +249,14 @@ def _waking(handler: Handler) -> Handler:
             reply = handler(state, txn, frames, at, stop, xid, with_reply)
         except (Refused, Blocked) as error:
             state.zxid += int(state.is_audited and isinstance(error, Refused))
-            objects.publish(state)  # a multi may have undone its parts
+            znodes.publish(state)  # a multi may have undone its parts
             raise
         is_done = txn.zxid != state.zxid  # else a multi has failed
         txn.zxid += int(state.is_audited and not is_done)
         if state.replaced:
             if is_done:
-                objects.thaw(state)
-            for path in objects.publish(state):
+                znodes.thaw(state)
+            for path in znodes.publish(state):
                 if is_done:
                     parked_calls.wake(state, txn.watches, path, txn.zxid, txn.time_ms)
         return reply
@@ -265,7 +269,7 @@ _OBJECT_ONCE: Final[dict[int, Handler]] = {
     OpCode.SET_DATA: _waking(apply_set_data),
     OpCode.DELETE: _waking(apply_delete),
     OpCode.MULTI: _waking(apply_multi_request),
-    OpCode.CALL: object_calls.apply_call,
+    OpCode.CALL: calls.apply_call,
 }
 
 OBJECT_HANDLERS: Final = _table(_OBJECT_ONCE)

@@ -4,7 +4,7 @@ Everything here is state that all replicas share; requests, replies and watches 
 Every change of a znode goes through ``touch`` (inlined in ``writes.set_data``), so that a running
 snapshot keeps the old znode, listeners hear of it, and the digest rehashes it. A writer gets a
 packed znode from ``find``, which unpacks it; only ``setData`` may rewrite the record instead
-(``table.py``).
+(``store/table.py``).
 
 Invariants (``check_state`` verifies them in tests):
     1. every znode but ``/`` has a parent, and is in its parent's ``children``, and vice versa;
@@ -33,31 +33,30 @@ from quorate.objects.work import set_key
 from quorate.protocol.access import Allowance, Policy, no_policy
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_WITH_RUNNERS
-from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
+from quorate.tree.access.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
+from quorate.tree.access.exposures import Exposures
+from quorate.tree.access.gate import Gate
 from quorate.tree.changes import ChangeListener
-from quorate.tree.commit_wait import CommitWait
-from quorate.tree.cut_shares import CutShares
-from quorate.tree.digest import Digest
-from quorate.tree.effects import Effects
-from quorate.tree.exposures import Exposures
-from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
-from quorate.tree.gate import Gate
-from quorate.tree.group.group import Group
-from quorate.tree.merging_changes import RecentChanges
+from quorate.tree.cuts.commit_wait import CommitWait
+from quorate.tree.cuts.shares import CutShares
+from quorate.tree.cuts.views import Views
+from quorate.tree.groups.group import Group
+from quorate.tree.limits.footprint import acl_bytes, data_factor, footprint_bytes
+from quorate.tree.limits.policy_quotas import PolicyQuotas
+from quorate.tree.limits.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
+from quorate.tree.limits.reserve import share_of_set
+from quorate.tree.limits.work import Work
+from quorate.tree.merging.changed_rows import RecentChanges
+from quorate.tree.objects.effects import Effects
 from quorate.tree.parking import RUNNER, Parking
 from quorate.tree.paths import CONFIG, ROOT, SYSTEM, parent_of
-from quorate.tree.policy_quotas import PolicyQuotas
-from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
-from quorate.tree.reserve import share_of_set
-from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import Capture
-from quorate.tree.table import DEFAULT_PACKING, Packing, Table
-from quorate.tree.views import Views
-from quorate.tree.watch_events import EventSink
-from quorate.tree.work import Work
-from quorate.tree.znode import (
+from quorate.tree.sessions.sessions import Owner, Session
+from quorate.tree.store.digest import Digest
+from quorate.tree.store.snapshot import Capture
+from quorate.tree.store.table import DEFAULT_PACKING, Packing, Table
+from quorate.tree.store.znode import (
     RECIPE_OWNER,
     ObjectZnode,
     Stored,
@@ -69,6 +68,7 @@ from quorate.tree.znode import (
     next_version,
     unpack,
 )
+from quorate.tree.watching.watch_events import EventSink
 
 UNDELETABLE: Final = frozenset({ROOT, SYSTEM, CONFIG, QUOTA})
 """Znodes that always exist."""
@@ -87,27 +87,28 @@ class State:
     Attributes:
         zxid: number of the last applied transaction.
         znodes: by path, packed or not.
-        size_bytes: the memory that they are counted with (``footprint.py``); not state.
+        size_bytes: the memory that they are counted with (``limits/footprint.py``); not state.
         guesses, guessed_bytes: the part of that which is guessed, by object and in all.
         sessions: by id.
         containers: paths of containers, of unwritten paths of recipes, and of znodes with a TTL.
         brief: those without a long TTL. The leader checks these more often than the others.
         objects: the replicated objects among the znodes.
-        classes: the active ones, by name (``classes.py``).
+        classes: the active ones, by name (``objects/classes.py``).
         is_audited: whether one of them runs at feature level 2.
         has_users_classes: whether one of them is not known to be shipped; not state.
-        frozen: the objects whose copies are being compared (``audits.py``), oldest first.
+        frozen: the objects whose copies are being compared (``objects/audits.py``), oldest first.
         throttle: delays the methods that have taken much time.
         replaced: paths of objects that this transaction created, deleted or set.
         parking: the writes that wait for a lock or a runner.
         deferred: the ``Query`` that the last read has left for a runner, until it is taken.
         effects: of users' code, while an outcome is applied; not state.
         gate: has the access policy.
-        on_policy: is told of each change in the log (``dismissals.py``); must not change the tree.
+        on_policy: is told of each change in the log (``access/dismissals.py``); must not change the
+            tree.
         is_gated: whether that is enabled; one check on the hot path.
         group: ``None`` on a single cluster.
         is_trying, is_finishing: a transaction across groups is being prepared, or finished.
-        mark, cut_due_ms: the highest cut, and when the next may come (``cuts.py``).
+        mark, cut_due_ms: the highest cut, and when the next may come (``cuts/cuts.py``).
         long_wait_ms: the commit wait that may still last, if it is not a short one; else 0.
         feed_key: the secret in the cursors of feeds; empty until there has been a feed.
         views, commit_wait: what cuts leave on this node; not state.
@@ -257,7 +258,7 @@ class State:
         return self.group is not None and (self.group.is_pinned(path) or self.is_stray(path))
 
     def is_stray(self, path: bytes) -> bool:
-        """Whether a znode is only staged for a move, or left from one (``group/moves.py``)."""
+        """Whether a znode is only staged for a move, or left from one (``groups/moves.py``)."""
         return self.group is not None and self.group.is_moving and not self.group.owns(path)
 
     def renew_freeze(self, path: bytes, zxid: int) -> None:
@@ -535,7 +536,8 @@ class Transaction:
         zxid: the number this write gets if it succeeds.
         time_ms: the date in the log entry.
         watches: receives the watch events.
-        is_put_off: every node has put off this command, for a reason that will pass (``once.py``).
+        is_put_off: every node has put off this command, for a reason that will pass
+            (``sessions/once.py``).
     """
 
     __slots__ = ("is_put_off", "session", "time_ms", "watches", "zxid")

@@ -38,33 +38,26 @@ from quorate.protocol.zookeeper import (
     OpCode,
 )
 from quorate.replication.zxid_floor import raised
-from quorate.tree import (
-    audits,
-    classes,
-    cuts,
-    object_tables,
-    outcomes,
-    parked_calls,
-    reads,
-    view_reads,
-)
-from quorate.tree.acl import Acl, Identities
-from quorate.tree.audits import Audit
-from quorate.tree.classes import Switch
-from quorate.tree.effects import Effects
-from quorate.tree.feeds import Feeds, is_feed, renew_ring
-from quorate.tree.group import reads as group_reads
-from quorate.tree.group.group import Group
-from quorate.tree.logins import after_attach, with_identity
+from quorate.tree import reads
+from quorate.tree.access.acl import Acl, Identities
+from quorate.tree.access.logins import after_attach, with_identity
+from quorate.tree.access.rights import UNKNOWN
+from quorate.tree.cuts import cuts, view_reads
+from quorate.tree.groups import reads as group_reads
+from quorate.tree.groups.group import Group
+from quorate.tree.limits.quotas import QUOTA, Excess
+from quorate.tree.objects import audits, classes, outcomes, parked_calls, tables
+from quorate.tree.objects.audits import Audit
+from quorate.tree.objects.classes import Switch
+from quorate.tree.objects.effects import Effects
 from quorate.tree.parking import END_FRAME
 from quorate.tree.paths import ROOT
-from quorate.tree.quotas import QUOTA, Excess
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.requests import TABLES, apply_set_data
-from quorate.tree.restore import restore_state
-from quorate.tree.rights import UNKNOWN
-from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import (
+from quorate.tree.sessions.sessions import Owner, Session
+from quorate.tree.state import State, Transaction
+from quorate.tree.store.restore import restore_state
+from quorate.tree.store.snapshot import (
     KIND_AUDITED,
     KIND_CLASSES,
     KIND_CUTS,
@@ -74,11 +67,11 @@ from quorate.tree.snapshot import (
     KIND_POLICY,
     Capture,
 )
-from quorate.tree.state import State, Transaction
-from quorate.tree.table import DEFAULT_PACKING, Packing, Table
-from quorate.tree.watch_events import NullWatches, Watches
+from quorate.tree.store.table import DEFAULT_PACKING, Packing, Table
+from quorate.tree.store.znode import RECIPE_OWNER, Znode, acl_of, has_long_ttl, has_ttl, hash_record
+from quorate.tree.watching.feeds import Feeds, is_feed, renew_ring
+from quorate.tree.watching.watch_events import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
-from quorate.tree.znode import RECIPE_OWNER, Znode, acl_of, has_long_ttl, has_ttl, hash_record
 
 _SET_DATA: Final = int(OpCode.SET_DATA)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
@@ -521,8 +514,8 @@ class Tree:
             state.sessions,
             state.zxid,
             {
-                KIND_CLASSES: object_tables.encode_level_1(state),
-                KIND_AUDITED: object_tables.encode_level_2(state),
+                KIND_CLASSES: tables.encode_level_1(state),
+                KIND_AUDITED: tables.encode_level_2(state),
                 KIND_CUTS: cuts.encode_cuts(state),
                 KIND_POLICY: state.gate.encoded,
                 KIND_FEEDS: state.feed_key,
@@ -598,7 +591,7 @@ class Tree:
         state = self._state
         state.znodes.note_changed()
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
-        table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
+        table = tables.encode_level_1(state) + tables.encode_classes(state)
         table += b"".join(self._rows(for_digest=True)) + cuts.encode_cuts(state)
         table += state.gate.encoded + state.feed_key
         return digest ^ hash_record(table) if table else digest

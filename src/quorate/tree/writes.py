@@ -7,7 +7,8 @@ quotas, which are checked last, where usage is updated. Frames and replies are i
 One refusal has an effect, which no reply shows: the path of a recipe becomes persistent when a
 client asks for a persistent znode there, because that client takes NODE_EXISTS for success.
 
-The gate (``gate.py``) refuses first. Then, in a group, each may raise ``Misplaced`` or ``Blocked``.
+The gate (``access/gate.py``) refuses first. Then, in a group, each may raise ``Misplaced`` or
+``Blocked``.
 
 The caller advances ``state.zxid`` after a successful write; a refused write takes no zxid.
 """
@@ -26,19 +27,28 @@ from quorate.replication.log_state import (
     LEVEL_WITH_EPHEMERALS_MAX,
     LEVEL_WITH_RECIPE_PATHS,
 )
-from quorate.tree import cache_locks
-from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
-from quorate.tree.footprint import acl_bytes
-from quorate.tree.group.group import across_shards, is_supervisor
+from quorate.tree.access import cache_locks
+from quorate.tree.access.acl import (
+    ADMIN,
+    CREATE,
+    DELETE,
+    OPEN_ACL,
+    READ,
+    WRITE,
+    Acl,
+    Entry,
+    resolve_acl,
+)
+from quorate.tree.access.rights import LOOK_UP
+from quorate.tree.groups.group import across_shards, is_supervisor
+from quorate.tree.limits.footprint import acl_bytes
+from quorate.tree.limits.quotas import BELOW_QUOTA, Quotas, subtree_of
+from quorate.tree.limits.reserve import ACL_RESERVE
 from quorate.tree.paths import MACHINES, ROOT, is_valid_name, is_valid_path, parent_of
-from quorate.tree.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.refused import Blocked, Refused
-from quorate.tree.reserve import ACL_RESERVE
-from quorate.tree.rights import LOOK_UP
-from quorate.tree.sessions import ADOPTED, EPHEMERALS_MAX, Session
+from quorate.tree.sessions.sessions import ADOPTED, EPHEMERALS_MAX, Session
 from quorate.tree.state import UNDELETABLE, State, Transaction, count_child_change
-from quorate.tree.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
-from quorate.tree.znode import (
+from quorate.tree.store.znode import (
     PACKED_ACL_BYTES_MAX,
     RECIPE_OWNER,
     VERSION_MAX,
@@ -55,6 +65,7 @@ from quorate.tree.znode import (
     version_of,
     with_data,
 )
+from quorate.tree.watching.watch_events import DATA_CHANGED, EventSink, fire_created, fire_deleted
 
 _EPHEMERAL: Final = 1
 _SEQUENTIAL: Final = 2

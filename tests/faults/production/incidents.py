@@ -27,7 +27,7 @@ from faults.production.site import (
     Node,
     Site,
 )
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 
 MOVABLE = ("books", "transfers", "till", "locks", "jobs", "prices", "usage")
 REVERTED = "neither votes nor serves until a leader has repaired it"

@@ -20,7 +20,7 @@ from typing import Any
 from faults.production import manual
 from faults.production.books import Line
 from faults.production.hosts import Host, Service
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.certificates import BOTH
 
 PROGRAMS = Path(__file__).with_name("programs")

@@ -9,7 +9,7 @@ from msgspec import msgpack
 
 import quorate
 from quorate.actors.core.worker import STRANGERS_MAX
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.client.core.actors import wire
 from quorate.protocol.actor_layout import SECRET, TLS, Actor, folder_of, partition_of
 from quorate.testing import QuorateServer

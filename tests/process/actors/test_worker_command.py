@@ -9,8 +9,8 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
-from quorate.cli.worker import _is_loopback
+from quorate.cli.actors.worker import _is_loopback
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.client import AclEntry, NoAuth, Permission
 from support import ROOT, certificates
 from support.harness import PATIENCE, environment, quorate_command, run_quorate, wait_until

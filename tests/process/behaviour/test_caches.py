@@ -6,7 +6,7 @@ import pytest
 
 import quorate
 from quorate import CREATOR_ACL, READ_ACL
-from quorate.client.core.cache import LOCKS, lock_of
+from quorate.client.core.recipes.cache import LOCKS, lock_of
 from quorate.protocol.cache_layout import lock_below
 from support.behaviour import behaviour
 

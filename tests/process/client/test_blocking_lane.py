@@ -21,8 +21,8 @@ import pytest
 
 import quorate
 from process.client.test_client_in_programs import run
-from quorate.client.address import encode_path
 from quorate.client.clock import now_ms
+from quorate.client.config.address import encode_path
 from quorate.client.core import requests
 from quorate.client.sync.lane import Lane
 from quorate.client.sync.loop_thread import LoopThread

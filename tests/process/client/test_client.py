@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.client import (
     AclEntry,
     AuthFailed,

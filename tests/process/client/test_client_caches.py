@@ -13,7 +13,7 @@ import pytest
 
 import quorate
 from quorate import CREATOR_ACL
-from quorate.client.core.cache import LOCKS, lock_of
+from quorate.client.core.recipes.cache import LOCKS, lock_of
 from support.harness import PATIENCE, environment, wait_until
 
 pytestmark = pytest.mark.process

@@ -11,7 +11,7 @@ import machine
 import pytest
 
 import quorate
-from quorate.tree.feed_ring import RING_BYTES_MAX
+from quorate.tree.watching.feed_ring import RING_BYTES_MAX
 from support.behaviour import Threads
 from support.behaviour_site import WAIT_MS
 from support.harness import PATIENCE, SteadyCluster, environment, quorate_command, wait_until

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import Cluster, run_quorate
 from support.ports import HOST, free_ports
 

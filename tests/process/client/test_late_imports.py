@@ -12,8 +12,8 @@ USES = {
     "quorate/client/driver.py": "quorate.connect",
     "msgspec/__init__.py": "client().follow('/setting', int, default=0)",
     "cronsim/cronsim.py": "client().job('/job', print, cron='0 9 * * *')",
-    "client/srv.py": "quorate.connect_sync('quorate+srv://unused.invalid?dns=127.0.0.1:1')",
-    "client/actor_handles.py": "quorate.ActorHandle",
+    "client/config/srv.py": "quorate.connect_sync('quorate+srv://unused.invalid?dns=127.0.0.1:1')",
+    "client/actors/handles.py": "quorate.ActorHandle",
 }
 
 

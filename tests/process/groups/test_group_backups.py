@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 import pytest
 
 import quorate
-from quorate.cli import ask
 from quorate.cli.cluster.api import Cluster
+from quorate.cli.common import ask
 from quorate.cli.snapshot import bundle, save_groups, sources
 from quorate.replication.snapshots import split_header
 from quorate.tree.tree import Tree

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.node import supervisor_client
 from quorate.node.security.settings import TlsSettings
 from quorate.protocol.groups import OpenTransaction, Pending, TransactionId

@@ -8,7 +8,7 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.certificates import client_context
 from support.groups import Groups
 from support.harness import HOST, PATIENCE, Cluster, environment, run_quorate, wait_until

@@ -11,11 +11,11 @@ from click.testing import CliRunner
 from kazoo.client import KazooClient
 
 import quorate
-from quorate.cli import regroup
-from quorate.cli.dev_authority import DevAuthority
-from quorate.client.core.routing import write_off
-from quorate.client.core.routing.siblings import Siblings
-from quorate.service.group_member import START_MS
+from quorate.cli.certs.dev_authority import DevAuthority
+from quorate.cli.groups import regroup
+from quorate.client.core.groups import write_off
+from quorate.client.core.groups.siblings import Siblings
+from quorate.service.groups.member import START_MS
 from support.certificates import client_context
 from support.dying_client import die_before, place_accounts
 from support.groups import Groups

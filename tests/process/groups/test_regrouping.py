@@ -13,7 +13,7 @@ import pytest
 from kazoo.client import KazooClient
 
 import quorate
-from quorate.cli import regroup
+from quorate.cli.groups import regroup
 from quorate.protocol.shards import range_of
 from support.groups import Groups
 from support.harness import (

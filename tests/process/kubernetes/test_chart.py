@@ -20,9 +20,9 @@ import pytest
 from kubernetes_manifest import CHART, MANIFESTS
 
 from quorate import AuthFailed, NoAuth, Sasl
-from quorate.cli.ask import four_letter_word
+from quorate.cli.common.ask import four_letter_word
 from quorate.client import sync
-from quorate.client.tls import tls_context
+from quorate.client.config.tls import tls_context
 from quorate.cluster.addresses import Address
 from support.harness import PATIENCE, run_quorate
 from support.kubernetes.isolation import isolated

@@ -9,7 +9,7 @@ from functools import partial
 import anyio
 import pytest
 
-from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.hooks.executor_calls import ExecutorCalls
 
 pytestmark = [pytest.mark.process, pytest.mark.short]
 
@@ -21,7 +21,7 @@ WAYS = {
 
 LATE_IMPORT = """
 import asyncio, threading
-from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.hooks.executor_calls import ExecutorCalls
 
 async def main():
     calls, meeting = ExecutorCalls(), threading.Barrier(2, timeout=20)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.cli.locking import messages, processes, watchdog
 from quorate.cli.locking.inheritance import Inheritance
 from support.certificates import stranger

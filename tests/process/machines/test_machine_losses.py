@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from quorate import connect_sync
-from quorate.cli.ask import read_page, request
+from quorate.cli.common.ask import read_page, request
 from quorate.cluster.addresses import Address
 from support.harness import PATIENCE, quorate_command, run_quorate, wait_until
 from support.machines import Machines

@@ -15,8 +15,8 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from quorate import connect_sync
-from quorate.cli.ask import read_page, request
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
+from quorate.cli.common.ask import read_page, request
 from quorate.cluster.addresses import Address
 from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
 from support import kazoo_client

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from quorate import connect_sync
-from quorate.cli.ask import request
+from quorate.cli.common.ask import request
 from quorate.cluster.addresses import parse_address
 from support.harness import PATIENCE, is_alive, run_quorate, wait_until
 from support.machines import Machines

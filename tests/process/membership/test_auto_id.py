@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.certificates import BOTH
 from support.harness import PATIENCE, Cluster, Node, run_quorate, started, wait_until
 from support.ports import HOST

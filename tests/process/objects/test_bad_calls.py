@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.node.classes.runners import _Link
+from quorate.node.objects.runners import _Link
 from support.harmful import LOCK, Harmful
 from support.harness import PATIENCE, SteadyCluster, is_alive, wait_until
 

@@ -14,7 +14,7 @@ import dns.query
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support import cycle_probe
 from support.certificates import client_context, stranger
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until

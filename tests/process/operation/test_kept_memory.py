@@ -11,7 +11,7 @@ import machine
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.node.checks import other_groups
 from support.certificates import client_context
 from support.harness import PATIENCE, SteadyCluster, wait_until

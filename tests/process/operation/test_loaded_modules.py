@@ -42,6 +42,6 @@ def test_a_node_and_a_client_load_nothing_of_the_laboratory(tmp_path: Path) -> N
             check=True,
         )
         node.terminate()
-    assert "import 'quorate.cli.serve'" in node.log
+    assert "import 'quorate.cli.serve.command'" in node.log
     assert "import 'quorate.client'" in client.stderr
     assert not LABORATORY.findall(node.log + client.stderr)

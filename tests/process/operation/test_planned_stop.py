@@ -7,7 +7,7 @@ import socket
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.handshake import NO_PASSWORD, encode_connect, parse_connected
 from quorate.protocol.zookeeper import OpCode, encode_request

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import PATIENCE, Cluster, run_quorate, wait_until
 from support.ports import HOST
 

@@ -9,7 +9,7 @@ import pytest
 
 from process.operation.test_status import eventually_prints
 from process.security.test_tls import tls_options
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.certificates import stranger
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 from support.ports import HOST

@@ -11,7 +11,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, NoAuthError, SessionClosedRequireSaslError
 from kazoo.security import make_acl
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import PATIENCE, Cluster, started, wait_until
 from support.ports import HOST, free_ports
 

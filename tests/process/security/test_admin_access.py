@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from process.security.test_tls import tls_options
-from quorate.cli.dev_authority import DevAuthority, Pair
+from quorate.cli.certs.dev_authority import DevAuthority, Pair
 from support.harness import PATIENCE, Cluster, Node, run_quorate, wait_until
 from support.ports import HOST, free_ports
 

@@ -10,10 +10,10 @@ import pytest
 
 import quorate
 from quorate import AuthFailed
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.actors.private import private_acl
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.cli.main import cli
-from quorate.cli.private_actors import private_acl
-from quorate.client.tls import server_context
+from quorate.client.config.tls import server_context
 from support.harness import PATIENCE, SteadyCluster, run_quorate, wait_until
 
 pytestmark = pytest.mark.process

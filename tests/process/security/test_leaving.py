@@ -10,7 +10,7 @@ import pytest
 
 import quorate
 from process.security.test_tls import secured
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.client.core import access
 from support.harness import PATIENCE, run_quorate, wait_until
 from support.ports import HOST

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from faults.workloads.steady import steady_writes
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import HOST, free_ports
 

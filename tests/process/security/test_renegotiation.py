@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.client.sync.link import SocketLink
 from quorate.client.sync.loop_thread import LoopThread
 from quorate.transports.dialling import dial

@@ -13,7 +13,7 @@ import pytest
 from kazoo.client import KazooClient
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, started, wait_until
 from support.ports import HOST, free_ports
 

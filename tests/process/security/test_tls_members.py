@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from process.security.test_tls import tls_options
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import PATIENCE, SteadyCluster, run_quorate, wait_until
 from support.ports import HOST
 

@@ -15,7 +15,7 @@ import pytest
 from dns.rcode import Rcode
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.node.listeners.dns import CONNECTIONS_PER_ADDRESS_MAX
 from support.harness import PATIENCE, Cluster, SteadyCluster, run_quorate, wait_until
 from support.local_cluster import local_cluster

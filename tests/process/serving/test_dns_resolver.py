@@ -13,8 +13,8 @@ import pytest
 from dns.rcode import Rcode
 
 import quorate
+from quorate.client.config.srv import SrvLookup
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.srv import SrvLookup
 from support.harness import PATIENCE, SteadyCluster, wait_until
 from support.machines import Machines
 from support.names import WEB, example, program, start_with_dns, texts, wait_for_ports

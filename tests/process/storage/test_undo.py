@@ -8,8 +8,8 @@ import pytest
 
 import quorate
 from quorate import CREATOR_ACL, OPEN_ACL, AclEntry, Permission
+from quorate.cli.common.progress import Progress
 from quorate.cli.importing.copier import concurrently
-from quorate.cli.progress import Progress
 from quorate.cli.snapshot.past import Past
 from quorate.objects.shipped import Counter
 from support import shop

@@ -41,7 +41,8 @@ if __name__ == "__main__":
     os.environ["QUORATE_PURE"] = "1"  # compiled code has no instructions to count
     sys.path[:0] = [TESTS, SOURCE]
 
-from quorate.client.core import access, calls  # noqa: E402
+from quorate.client.core import access  # noqa: E402
+from quorate.client.core.recipes import calls  # noqa: E402
 from quorate.objects import shipped  # noqa: E402
 from quorate.objects.classes import register  # noqa: E402
 from quorate.objects.wire import RESULT  # noqa: E402
@@ -50,7 +51,7 @@ from quorate.protocol.zookeeper import OpCode  # noqa: E402
 from quorate.protocol.zookeeper_client import Part, auth, create, delete, get, set_data  # noqa: E402
 from quorate.replication.log_state import LEVEL_MAX  # noqa: E402
 from quorate.service.controls import SetLimits  # noqa: E402
-from quorate.service.object_upkeep import STARTING_MS  # noqa: E402
+from quorate.service.objects.upkeep import STARTING_MS  # noqa: E402
 from quorate.service.server import ServerSettings  # noqa: E402
 from quorate.service.settings import ServiceSettings  # noqa: E402
 from support import prompt_node, teams  # noqa: E402

@@ -15,7 +15,7 @@ from kubernetes_manifest import CHART, MANIFESTS, files, find_program, render
 from quorate import __version__
 from quorate.cli.kubernetes.plan import SIZES
 from quorate.machines.records import GROUP_PORTS
-from quorate.node.machine.settings import ADMIN_OFFSET, DEFAULT_PORT, PEER_OFFSET
+from quorate.node.machines.settings import ADMIN_OFFSET, DEFAULT_PORT, PEER_OFFSET
 from quorate.node.security.identity import certificate_error
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
 from quorate.node.settings.sources import load_settings

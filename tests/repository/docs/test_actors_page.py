@@ -14,7 +14,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 import pytest
 
 from quorate.actors.core import batch, deadlocks, executor, partition, record, wakeups, worker
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.client.core.actors import caller, receipts, wire
 from quorate.protocol import actor_layout, actor_records
 from quorate.testing import QuorateServer

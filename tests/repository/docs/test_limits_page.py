@@ -4,7 +4,7 @@ import re
 
 from quorate.node.settings.client_limits import LIMIT_SETTINGS
 from quorate.protocol.four_letter import ALLOWED_WORDS, WORDS
-from quorate.service.counters import REASONS
+from quorate.service.monitoring.counters import REASONS
 from support import ROOT
 
 DOCS = ROOT / "docs"

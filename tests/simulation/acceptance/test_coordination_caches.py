@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.client.core import cache as rules
 from quorate.client.core import requests
-from quorate.client.core.cache import CacheCore, Writer, lock_of
+from quorate.client.core.recipes import cache as rules
+from quorate.client.core.recipes.cache import CacheCore, Writer, lock_of
 from quorate.client.errors import NoAuth
 from quorate.client.values import AclEntry
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario

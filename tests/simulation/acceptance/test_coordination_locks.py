@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.errors import NoNode
 from support.ensemble import SimulatedClient
 from support.ensemble_stories import started

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, delete, get, set_data
-from quorate.service.handshake import Handshakes
+from quorate.service.sessions.handshake import Handshakes
 from support.ensemble_stories import (
     SMALL_SNAPSHOTS,
     agree,

@@ -10,9 +10,10 @@ from quorate.consensus.settings import EngineSettings
 from quorate.protocol.zookeeper import EventType, OpCode
 from quorate.protocol.zookeeper_client import CLOSE_SESSION, create, delete, get, set_data
 from quorate.replication.turn import ReplicaSettings
-from quorate.service import session_clock, watch_requests
+from quorate.service import watch_requests
 from quorate.service.client import Client
 from quorate.service.server import ServerSettings
+from quorate.service.sessions import clock
 from quorate.service.settings import ServiceSettings
 from support.ensemble_stories import agree, crash_and_restart, cut_off, started
 from support.virtual_client import RoamingClient, sync
@@ -241,7 +242,7 @@ def test_zk_6_session_that_has_ended_does_nothing_more_on_any_node(seed: int) ->
 
 def test_zk_6_leader_that_is_impatient_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """ZK-6 can fail: sessions that end before their timeout are noticed."""
-    monkeypatch.setattr(session_clock, "patience_ms", lambda timeout_ms: timeout_ms // 2)
+    monkeypatch.setattr(clock, "patience_ms", lambda timeout_ms: timeout_ms // 2)
     with pytest.raises(AssertionError, match=r"silence of only|vanished before"):
         for seed in range(16):
             sessions_under_faults(seed)

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import Part, Reply, create, get, once
-from quorate.tree import once as once_module
+from quorate.tree.sessions import once as once_module
 from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import SMALL_SNAPSHOTS, crash_and_restart, others, settle, started
 from support.virtual_client import Client

@@ -18,7 +18,7 @@ from quorate.lab.simulation.workloads.catalogue import workload_named
 from quorate.lab.simulation.workloads.cells import Cells, CellsWorkload
 from quorate.protocol import zookeeper_client as wire
 from quorate.replication.state_machine import ApplyContext
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.ensemble_stories import SMALL_SNAPSHOTS, agree, crash_and_restart, started

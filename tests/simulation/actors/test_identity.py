@@ -9,7 +9,7 @@ import pytest
 
 import quorate
 from quorate.actors.serving import name_refusals
-from quorate.client.actor_descriptions import description_of
+from quorate.client.actors.descriptions import description_of
 from quorate.client.core.actors import identity
 from quorate.objects.interface import interface_of
 from simulation.actors.stage import staged, staged_in_two_groups

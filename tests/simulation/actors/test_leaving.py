@@ -15,9 +15,9 @@ from quorate.protocol.actor_layout import SECRET
 from quorate.protocol.sasl import secrets_of
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree import reads
-from quorate.tree.acl import READ
-from quorate.tree.exposures import Exposures
-from quorate.tree.rights import ALL
+from quorate.tree.access.acl import READ
+from quorate.tree.access.exposures import Exposures
+from quorate.tree.access.rights import ALL
 from simulation.actors.stage import STAGE, staged
 from support.mutants import catches
 from support.teams import WITH_OPERATOR, digest_id, grant, login, set_policy

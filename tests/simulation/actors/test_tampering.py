@@ -8,7 +8,7 @@ import pytest
 import quorate
 from quorate.actors.core.acl_copies import mark_of
 from quorate.client.core import requests
-from quorate.client.core.routing import messages
+from quorate.client.core.groups import messages
 from quorate.objects.classes import register
 from quorate.objects.shipped import Counter, SharedCounter
 from quorate.protocol.actor_layout import SECRET

@@ -7,7 +7,7 @@ import pytest
 
 import quorate
 from process.actors.stage import stage
-from quorate.client.core.cluster_date import ClusterDate
+from quorate.client.core.jobs.cluster_date import ClusterDate
 from simulation.actors.stage import staged, staged_in_two_groups
 
 DAY_MS = 86_400_000

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 import quorate
-from quorate.client.core.cache import LOCKS, lock_of
+from quorate.client.core.recipes.cache import LOCKS, lock_of
 from quorate.client.transaction import Transaction
 from support.virtual_time import in_virtual_time, until
 

@@ -7,14 +7,14 @@ from contextlib import AsyncExitStack, suppress
 import pytest
 
 import quorate
-from quorate.client.core import cache as core
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import TRANSIENT
+from quorate.client.core.recipes import cache as core
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import TRANSIENT
 from quorate.protocol.access import UNLIMITED, Allowance, Grant
 from quorate.protocol.cache_layout import is_hold
-from quorate.tree import cache_locks
-from quorate.tree.acl import READ
-from quorate.tree.rights import ALL
+from quorate.tree.access import cache_locks
+from quorate.tree.access.acl import READ
+from quorate.tree.access.rights import ALL
 from support.mutants import catches
 from support.teams import WITH_OPERATOR, grant, login, set_policy, two_teams
 from support.virtual_time import in_virtual_time, until

@@ -14,9 +14,9 @@ from quorate.protocol.cuts import encode_cut
 from quorate.protocol.jute import INT, encode_buffer
 from quorate.protocol.zookeeper import OpCode
 from quorate.service.controls import BackupStep
-from quorate.tree import cuts
-from quorate.tree.cut_shares import CutShares
-from quorate.tree.group.cut_turns import CutTurns, TeamQueue
+from quorate.tree.cuts import cuts
+from quorate.tree.cuts.shares import CutShares
+from quorate.tree.groups.cut_turns import CutTurns, TeamQueue
 from support.mutants import catches, must_fail
 from support.teams import WITH_OPERATOR, grant, login, set_policy, two_teams
 from support.virtual_time import in_virtual_time

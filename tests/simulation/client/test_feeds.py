@@ -11,7 +11,8 @@ from quorate import CREATOR_ACL, OPEN_ACL, AclEntry, Permission
 from quorate.objects.classes import register
 from quorate.objects.shipped import Counter, Queue
 from quorate.recording import image
-from quorate.tree import audits, feed_pages, feeds
+from quorate.tree.objects import audits
+from quorate.tree.watching import feed_pages, feeds
 from support.mutants import catches
 from support.teams import WITH_OPERATOR, grant, set_policy, two_teams
 from support.virtual_time import in_virtual_time, until

@@ -9,7 +9,7 @@ from quorate.lab.simulation.model.sockets import BufferedConnection, Route
 from quorate.lab.simulation.workloads.groups.namespace import address_of
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.handshake import encode_connect, parse_connected
-from quorate.tree.group import adoption
+from quorate.tree.groups import adoption
 from quorate.tree.tree import Tree
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until

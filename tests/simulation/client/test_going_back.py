@@ -21,7 +21,13 @@ from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError
 from quorate.lab.simulation.model import host
 from quorate.objects.classes import register
-from quorate.service.change_search import LARGEST, NEWEST, PAUSE_MS, Findings, evident_mistake
+from quorate.service.monitoring.change_search import (
+    LARGEST,
+    NEWEST,
+    PAUSE_MS,
+    Findings,
+    evident_mistake,
+)
 from quorate.service.server import ServerSettings
 from quorate.storage.backup import read_backup
 from support.rewinds import ARCHIVING, answer, invoke

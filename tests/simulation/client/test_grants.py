@@ -6,8 +6,8 @@ import quorate
 from quorate.protocol.access import Grant
 from quorate.protocol.reconciling import Loss
 from quorate.service.dns import Zone
-from quorate.service.status import without_paths
-from quorate.tree.acl import READ
+from quorate.service.monitoring.status import without_paths
+from quorate.tree.access.acl import READ
 from quorate.tree.tree import Tree
 from support.teams import WITH_OPERATOR, grant, set_policy, two_teams
 from support.virtual_time import in_virtual_time

@@ -6,7 +6,7 @@ import random
 import pytest
 
 import quorate
-from quorate.tree.group.listings import PAGE_BYTES
+from quorate.tree.groups.listings import PAGE_BYTES
 from support.virtual_time import in_virtual_time
 
 COUNT = 3

@@ -9,9 +9,9 @@ from collections import Counter
 import pytest
 
 from quorate import merging
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.participants import Participants
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.traffic import Traffic
 from support.no_cycles import without_the_collector
 from support.virtual_time import in_virtual_time

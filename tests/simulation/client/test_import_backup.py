@@ -14,7 +14,7 @@ from quorate import CREATOR_ACL, OPEN_ACL, READ_ACL, AclEntry, Permission
 from quorate.cli.importing import choices, from_backup, loans
 from quorate.cli.importing.subtree import Collector
 from quorate.cli.importing.writer import Writer
-from quorate.client.core import calls
+from quorate.client.core.recipes import calls
 from quorate.objects import imported
 from quorate.objects.classes import register
 from quorate.objects.imported import Saved, encode_import
@@ -22,8 +22,8 @@ from quorate.objects.shipped import Counter, KeyValue, PriorityLock, Queue
 from quorate.protocol import actor_records
 from quorate.protocol.access import Allowance
 from quorate.tree.state import check_state
+from quorate.tree.store.znode import shown_data
 from quorate.tree.tree import Tree
-from quorate.tree.znode import shown_data
 from simulation.actors.stage import staged
 from support.mutants import catches
 from support.rewinds import invoke
@@ -403,7 +403,7 @@ def test_another_cluster_converts_an_object_or_says_why_it_cannot(target, remark
 @in_virtual_time(nodes=3, objects=CLASSES)
 async def test_a_malformed_state_stops_no_node(cluster, client, seed, monkeypatch):
     """What the nodes accept can be read, and they all agree on it."""
-    monkeypatch.setattr("quorate.tree.object_imports._FAILURE_STEPS", 0)  # so that each is decoded
+    monkeypatch.setattr("quorate.tree.objects.imports._FAILURE_STEPS", 0)  # so that each is decoded
     await client.object("/app/queue", Queue).put(b"job")
     await client.object("/app/shared", Awkward).share()
     rng, objects = random.Random(seed), [it.object for it in backup(cluster).items.values()]

@@ -7,13 +7,13 @@ from msgspec import msgpack
 
 import quorate
 from quorate.cli.importing import choices
-from quorate.client.core import calls
+from quorate.client.core.recipes import calls
 from quorate.objects.classes import register
 from quorate.objects.imported import Saved, encode_import
 from quorate.objects.shipped import KeyValue, Queue, Semaphore
 from quorate.objects.values import plain
 from quorate.objects.wire import FAILED, RESTING, RESULT, SAVED, SAVED_HEAD, pack_call
-from quorate.tree import object_imports
+from quorate.tree.objects import imports
 from simulation.client.test_import_backup import (
     ANN_READS,
     CLASSES,
@@ -41,7 +41,7 @@ def state_in(saved):
 
 
 def refuses_nothing(patches):
-    patches.put(object_imports, "refusal", lambda *_: b"")
+    patches.put(imports, "refusal", lambda *_: b"")
 
 
 @catches(refuses_nothing)

@@ -12,11 +12,11 @@ import pytest
 
 import quorate
 from quorate.client.core import requests
-from quorate.client.core.agenda import Agenda, Orders
-from quorate.client.core.job import JobCore
-from quorate.client.core.job_share import JobShare
+from quorate.client.core.jobs.agenda import Agenda, Orders
+from quorate.client.core.jobs.job import JobCore
+from quorate.client.core.jobs.share import JobShare
+from quorate.client.jobs.schedule import Every
 from quorate.client.recipes.job import Job
-from quorate.client.schedule import Every
 from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import job_record
 from simulation.client.test_restores import back_up, now, restore, restored

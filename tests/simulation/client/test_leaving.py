@@ -10,8 +10,8 @@ from quorate import EventKind, NoAuth, QuorateError, Sasl
 from quorate.client.core import access
 from quorate.protocol.access import Grant
 from quorate.protocol.sasl import secrets_of
-from quorate.service.departures import Departures
-from quorate.tree.rights import ALL
+from quorate.service.access.departures import Departures
+from quorate.tree.access.rights import ALL
 from quorate.tree.tree import Tree
 from support.mutants import catches
 from support.teams import WITH_OPERATOR, grant, login, set_policy, two_teams

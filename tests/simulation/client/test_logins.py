@@ -16,7 +16,7 @@ from quorate import (
     Sasl,
     State,
 )
-from quorate.cli import private_actors
+from quorate.cli.actors import private
 from quorate.client.errors import ClientClosed
 from quorate.node.security.sasl_users import UsersFile
 from support.virtual_time import in_virtual_time, until
@@ -282,4 +282,4 @@ async def test_private_actors_take_no_login_that_another_client_has_put_there(
 
     monkeypatch.setattr(Client, "get_acl", overtaken)
     with pytest.raises(NoAuth, match="another client"):
-        await private_actors._creator_entries(ann)
+        await private._creator_entries(ann)

@@ -9,7 +9,7 @@ import quorate
 from quorate.client.core.traffic import Traffic
 from quorate.objects.classes import register
 from quorate.objects.shipped import KeyValue, Queue, SharedKeyValue, SharedQueue
-from quorate.tree.audits import FREEZE, Audit
+from quorate.tree.objects.audits import FREEZE, Audit
 from support.mutants import catches
 from support.shop import Stock
 from support.virtual_time import in_virtual_time, until

@@ -18,11 +18,11 @@ from quorate.protocol.jute import LONG, encode_strings
 from quorate.protocol.moves import Reshard, encode_reshard
 from quorate.protocol.sasl import secrets_of
 from quorate.protocol.zookeeper import WRITES, ErrorCode, OpCode, decode_event, decode_stat
-from quorate.tree.acl import READ
-from quorate.tree.gate import Gate
-from quorate.tree.rights import ALL
-from quorate.tree.table import Packing
-from quorate.tree.znode import encode_stat
+from quorate.tree.access.acl import READ
+from quorate.tree.access.gate import Gate
+from quorate.tree.access.rights import ALL
+from quorate.tree.store.table import Packing
+from quorate.tree.store.znode import encode_stat
 from simulation.client.test_restores import back_up, restore
 from support.busy_team import HOME, SECRET, SECRETS, TOP, at_work
 from support.every_request import Scene, probes, questions

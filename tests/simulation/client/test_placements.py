@@ -6,8 +6,8 @@ from functools import partial
 import pytest
 
 import quorate
+from quorate.client.core.groups import roster
 from quorate.client.core.requests import ProcedureRequest
-from quorate.client.core.routing import roster
 from quorate.lab.simulation.workloads.groups.namespace import SECRET
 from quorate.protocol.groups import SUPERVISOR_SCHEME
 from support.virtual_time import in_virtual_time, until

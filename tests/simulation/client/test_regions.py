@@ -7,9 +7,9 @@ from unittest.mock import patch
 import pytest
 
 import quorate
-from quorate.client.core.routing import mover
+from quorate.client.core.groups import mover
 from quorate.service.controls import SetLimits
-from quorate.tree.group import transfer_in
+from quorate.tree.groups import transfer_in
 from quorate.tree.tree import Tree
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until

@@ -34,11 +34,13 @@ from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.replication.log_state import LEVEL_MAX, LogState
 from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.zxid_floor import BLIND_STEP
-from quorate.service import data_cap
+from quorate.service.limits import data_cap
 from quorate.service.restore_gap import RestoreGap
 from quorate.service.server import CoordinationServer
-from quorate.tree import cuts, object_calls, objects
-from quorate.tree.acl import OPEN_ACL
+from quorate.tree.access.acl import OPEN_ACL
+from quorate.tree.cuts import cuts
+from quorate.tree.objects import calls as object_calls
+from quorate.tree.objects import znodes
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
 
@@ -290,7 +292,7 @@ async def test_a_job_does_not_run_the_occurrences_of_the_gap(cluster, ann):
 
 
 def grants_shipped_leases(patches):
-    patches.put(objects, "withheld_answer", lambda *_: b"")
+    patches.put(znodes, "withheld_answer", lambda *_: b"")
 
 
 @catches(grants_shipped_leases)
@@ -313,7 +315,7 @@ async def test_shipped_classes_grant_no_lease_during_the_wait(cluster, ann):
 
 
 def keeps_the_counters_of_the_backup(patches):
-    patches.put(objects, "above_floor", lambda instance, *_: instance)
+    patches.put(znodes, "above_floor", lambda instance, *_: instance)
 
 
 def counts_from_one_in_new_objects(patches):

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 import quorate
-from quorate.client.core.routing import roster
+from quorate.client.core.groups import roster
 from quorate.client.races import Races
 from quorate.protocol.directory import Servers
 from quorate.protocol.zookeeper import ErrorCode

@@ -8,8 +8,8 @@ import quorate
 from quorate.lab.simulation.model.runners import Runners
 from quorate.objects import codec
 from quorate.objects.classes import register
-from quorate.service.runner_marks import Marks
-from quorate.tree import effects
+from quorate.service.objects.runner_marks import Marks
+from quorate.tree.objects import effects
 from support.mutants import catches
 from support.odd_classes import Gate, Large, SlowToMake
 from support.slow_diary import Diary

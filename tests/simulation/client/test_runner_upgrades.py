@@ -6,7 +6,7 @@ from quorate.lab.mutants.mutant import Patches
 from quorate.objects.classes import register
 from quorate.objects.runner import core
 from quorate.objects.timers import Timers
-from quorate.tree import classes, outcomes
+from quorate.tree.objects import classes, outcomes
 from support.edited_diary import Diary as Edited
 from support.mutants import catches
 from support.slow_diary import Diary

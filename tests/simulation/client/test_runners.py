@@ -10,11 +10,12 @@ from quorate.objects.classes import register
 from quorate.objects.runner import core
 from quorate.objects.shipped import Counter, SharedCounter
 from quorate.objects.work import FOLLOW
-from quorate.service import parked_requests, parking_state_machine
+from quorate.service import parking_state_machine
 from quorate.service.connections import Connections
-from quorate.service.runner_schedule import RunnerSchedule
-from quorate.tree import effects, outcomes
-from quorate.tree.effects import Effects, Place
+from quorate.service.objects import parked_requests
+from quorate.service.objects.runner_schedule import RunnerSchedule
+from quorate.tree.objects import effects, outcomes
+from quorate.tree.objects.effects import Effects, Place
 from quorate.tree.tree import Tree
 from support.mutants import catches
 from support.slow_diary import Diary

@@ -19,7 +19,7 @@ import pytest
 
 import quorate
 from quorate.client import client as client_module
-from quorate.client.core.routing import messages
+from quorate.client.core.groups import messages
 from quorate.client.recipes.members import Membership
 from quorate.client.recipes.merging import Replica
 from quorate.lab.simulation.workloads.actors.connections import TcpStack

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import quorate
-from quorate.client.core.routing.snapshots import Snapshots
+from quorate.client.core.groups.snapshots import Snapshots
 from support.virtual_time import in_virtual_time
 
 

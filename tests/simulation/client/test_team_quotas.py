@@ -12,7 +12,7 @@ from quorate.objects.classes import register
 from quorate.objects.instance import Instance
 from quorate.objects.shipped import Queue, Semaphore
 from quorate.protocol.access import UNLIMITED, Allowance
-from quorate.tree import policy_quotas
+from quorate.tree.limits import policy_quotas
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.mutants import catches

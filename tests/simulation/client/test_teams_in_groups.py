@@ -5,14 +5,14 @@ import asyncio
 import pytest
 
 import quorate
+from quorate.client.core.groups import messages
+from quorate.client.core.groups.procedure import Role, Send
+from quorate.client.core.groups.router import Router
 from quorate.client.core.requests import ProcedureRequest
-from quorate.client.core.routing import messages
-from quorate.client.core.routing.procedure import Role, Send
-from quorate.client.core.routing.router import Router
 from quorate.protocol.groups import TransactionId
 from quorate.protocol.shards import ShardMap
 from quorate.service.controls import OtherGroup
-from quorate.service.group_member import GroupMember
+from quorate.service.groups.member import GroupMember
 from support.mutants import catches
 from support.teams import WITH_OPERATOR, grant, login, set_policy, two_teams
 from support.virtual_time import in_virtual_time, until

@@ -9,20 +9,20 @@ from itertools import product
 import pytest
 
 import quorate
-from quorate.client.core import contender as contender_module
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
 from quorate.client.core.lease_keeper import LeaseKeeper
-from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.participants import Participants
+from quorate.client.core.recipes import contender as contender_module
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import Traffic
 from quorate.client.engine import Engine
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol.jute import Reader, encode_strings
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.service.hangups import HangupTimers
+from quorate.service.sessions.hangups import HangupTimers
 from support.mutants import catches
 from support.scripted_contest import (
     HANGUP_MS,

@@ -3,9 +3,9 @@
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.one_shot_watches import OneShotWatches
-from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.core.watching import WatchInbox, Watching
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol.jute import Reader, encode_buffer

@@ -9,10 +9,10 @@ import pytest
 
 import quorate
 from quorate.client.core import made_paths, requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.made_paths import IDLE_MS, MadePaths
-from quorate.client.core.participant import Stage, ask
-from quorate.client.core.sweeper import Sweeper
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage, ask
+from quorate.client.core.recipes.sweeper import Sweeper
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings

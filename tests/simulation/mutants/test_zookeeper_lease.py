@@ -10,8 +10,8 @@ from functools import partial
 import pytest
 
 from quorate.client.core import lease, requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.lab.simulation.world import World
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, OpCode, encode_reply

@@ -13,7 +13,7 @@ from typing import Any
 
 from kubernetes_manifest import find_program
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from support.harness import PATIENCE, wait_until
 from support.kubernetes.isolation import check_is_isolated
 

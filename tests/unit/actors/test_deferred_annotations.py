@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from quorate.actors.classes import ActorClass
-from quorate.client.job_work import check_work
+from quorate.client.jobs.work import check_work
 from quorate.errors import InvalidClass
 
 if TYPE_CHECKING:

@@ -10,12 +10,13 @@ import pytest
 from click.testing import CliRunner
 
 from quorate import __version__
-from quorate.cli import main, up
-from quorate.cli.local_cluster import LocalCluster
+from quorate.cli import main
 from quorate.cli.main import cli
-from quorate.cli.status import _parse_servers
-from quorate.cli.summary import summarise
-from quorate.cli.up_screen import Screen
+from quorate.cli.status.command import _parse_servers
+from quorate.cli.status.summary import summarise
+from quorate.cli.up import command as up
+from quorate.cli.up.local_cluster import LocalCluster
+from quorate.cli.up.screen import Screen
 from quorate.errors import SettingsError
 from quorate.node.settings.node_settings import SETTINGS
 from quorate.node.settings.sources import BY_VARIABLE, load_settings

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.cli import drain
+from quorate.cli.groups import drain
 from quorate.client.errors import TimedOutMeanwhile
 from quorate.machines.records import Verb, Wish
 

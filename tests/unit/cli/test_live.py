@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.cli.live import Live, bar
+from quorate.cli.common.live import Live, bar
 
 
 @pytest.mark.parametrize("why_not", ["", "pipe", "quiet", "dumb"])

@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from quorate.cli import regroup
+from quorate.cli.groups import regroup
 from quorate.protocol.moves import Progress
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.new_directory import describe_member, make_directory
+from quorate.cli.common.new_directory import describe_member, make_directory
 from quorate.errors import UsageError
 from quorate.storage.transplant import Source
 

@@ -9,11 +9,11 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli import ask
 from quorate.cli.cluster import show
+from quorate.cli.common import ask
+from quorate.cli.common.messages import NO_QUORUM, NO_QUORUM_REACHED
 from quorate.cli.main import cli
-from quorate.cli.messages import NO_QUORUM, NO_QUORUM_REACHED
-from quorate.cli.summary import summarise
+from quorate.cli.status.summary import summarise
 from quorate.errors import NoQuorum
 from quorate.node.admin import server_info
 

@@ -18,8 +18,8 @@ from quorate.client import AclEntry, Permission
 from quorate.client.errors import error_of
 from quorate.errors import UsageError
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.acl import ENTRIES_MAX
-from quorate.tree.quotas import LEVELS_MAX
+from quorate.tree.access.acl import ENTRIES_MAX
+from quorate.tree.limits.quotas import LEVELS_MAX
 from quorate.user_files import read_at_most
 
 SERVE = "serve --check --id 1 --data d"

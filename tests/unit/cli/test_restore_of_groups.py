@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.new_directory import describe_member
+from quorate.cli.common.new_directory import describe_member
 from quorate.cli.snapshot.bundle import MANIFEST
 from quorate.cli.snapshot.restore import restore_member
 from quorate.consensus.configuration import Configuration

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli import ask, messages, status
+from quorate.cli.common import ask, messages
 from quorate.cli.main import cli
-from quorate.cli.summary import ClusterStatus, summarise
+from quorate.cli.status import command as status
+from quorate.cli.status.summary import ClusterStatus, summarise
 from quorate.node.admin import server_info
 
 ONE, TWO = "a" * 32, "b" * 32

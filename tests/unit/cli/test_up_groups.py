@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli import up
-from quorate.cli.local_cluster import LocalCluster
+from quorate.cli.up import command as up
+from quorate.cli.up.local_cluster import LocalCluster
 
 
 def test_each_further_group_is_ten_ports_higher(tmp_path):

@@ -7,7 +7,7 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli import up
+from quorate.cli.up import command as up
 
 
 @pytest.fixture

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.routing.bypass import Bypass
-from quorate.client.core.routing.siblings import Sibling
+from quorate.client.core.groups.bypass import Bypass
+from quorate.client.core.groups.siblings import Sibling
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.shortcut import Shortcut
 from quorate.client.values import OPEN_ACL
 from quorate.protocol.jute import INT

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.client.core import cuts, requests
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.session import Phase
 from quorate.client.core.watching import WatchInbox
 from quorate.client.values import OPEN_ACL, EventKind, State

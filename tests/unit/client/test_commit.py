@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from quorate.client.core import requests
+from quorate.client.core.groups import commit, messages
+from quorate.client.core.groups.commit_queue import TURN_MS
+from quorate.client.core.groups.procedure import Role
 from quorate.client.core.requests import Kind, Multi
-from quorate.client.core.routing import commit, messages
-from quorate.client.core.routing.commit_queue import TURN_MS
-from quorate.client.core.routing.procedure import Role
 from quorate.client.errors import (
     BadVersion,
     ClientClosed,

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.client.core import cuts
-from quorate.client.core.routing.cutter import Cutter, is_in_window
-from quorate.client.core.routing.procedure import SessionIn
+from quorate.client.core.groups.cutter import Cutter, is_in_window
+from quorate.client.core.groups.procedure import SessionIn
 from quorate.protocol.cut_turns import END, NO_FLOOR, Turn
 from quorate.protocol.cuts import CutAnswer, encode_answer
 from quorate.protocol.shards import first_map
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.group.cut_turns import TURN_MS, CutTurns
+from quorate.tree.groups.cut_turns import TURN_MS, CutTurns
 
 
 def one_turn(map_at_cut, callers=1):

@@ -2,9 +2,9 @@
 
 from quorate.client.core.feed import FeedCore
 from quorate.protocol import feeds as wire
-from quorate.tree.acl import OPEN_ACL
-from quorate.tree.feed_ring import encode_entry
-from quorate.tree.znode import Znode
+from quorate.tree.access.acl import OPEN_ACL
+from quorate.tree.store.znode import Znode
+from quorate.tree.watching.feed_ring import encode_entry
 
 WHOLE = wire.LIVE | wire.LOADING | wire.FIRST | wire.LAST
 

@@ -10,9 +10,9 @@ import pytest
 
 import quorate
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.watching import WatchInbox
 from quorate.errors import RemoteProtocolError
 from quorate.protocol import recipe_layout as layout

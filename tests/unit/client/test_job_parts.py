@@ -12,9 +12,10 @@ from functools import partial
 import pytest
 
 import quorate
-from quorate.client import frame_traps, job_threads, job_work
-from quorate.client.core.agenda import Agenda
-from quorate.client.schedule import Every, schedule_of
+from quorate.client.core.jobs.agenda import Agenda
+from quorate.client.hooks import frame_traps, job_threads
+from quorate.client.jobs import work as job_work
+from quorate.client.jobs.schedule import Every, schedule_of
 from quorate.protocol.job_record import JobRecord, Occurrence
 from support.no_cycles import leaving_no_cycles
 

@@ -5,9 +5,9 @@ import codecs
 import pytest
 
 import quorate
-from quorate.cli.dev_authority import DevAuthority
-from quorate.client.password_file import PasswordFile
-from quorate.client.tls import tls_context
+from quorate.cli.certs.dev_authority import DevAuthority
+from quorate.client.config.password_file import PasswordFile
+from quorate.client.config.tls import tls_context
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

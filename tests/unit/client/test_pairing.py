@@ -9,7 +9,7 @@ from itertools import count
 
 import pytest
 
-from quorate.client.pairing import Pairing
+from quorate.client.hooks.pairing import Pairing
 from support.no_cycles import without_the_collector
 
 

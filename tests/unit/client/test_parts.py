@@ -13,7 +13,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 import quorate
-from quorate.client.address import encode_path, parse_hosts
+from quorate.client.config.address import encode_path, parse_hosts
 from quorate.client.core.frames import FRAME_BYTES_MAX, Frames
 from quorate.client.core.host_selector import Endpoint, HostSelector
 from quorate.client.core.requests import create_part, expected_version

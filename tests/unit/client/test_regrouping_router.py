@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.routing.procedure import Role
+from quorate.client.core.groups.procedure import Role
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import Unreachable
 from quorate.client.values import EventKind, State

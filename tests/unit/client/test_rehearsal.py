@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.rehearsal import Rehearsal, after_release, may_rehearse
 from quorate.client.core.shortcut import Shortcut
 from quorate.protocol.jute import Reader, encode_buffer

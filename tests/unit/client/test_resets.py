@@ -12,7 +12,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.client import dialling
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.engine import _Link

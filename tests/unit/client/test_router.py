@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.job import JobCore
+from quorate.client.core.groups.procedure import Pause, Role, Send, SessionIn
+from quorate.client.core.groups.siblings import BLOCKED_MS
+from quorate.client.core.jobs.job import JobCore
 from quorate.client.core.login import ATTEMPT_PAUSE_MS, REFUSALS_MIN
-from quorate.client.core.participant import Stage
-from quorate.client.core.routing.procedure import Pause, Role, Send, SessionIn
-from quorate.client.core.routing.siblings import BLOCKED_MS
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import (
     AuthFailed,
@@ -21,7 +21,7 @@ from quorate.client.errors import (
     Unreachable,
     UsageError,
 )
-from quorate.client.schedule import Every
+from quorate.client.jobs.schedule import Every
 from quorate.client.values import OPEN_ACL, EventKind, State
 from quorate.protocol.groups import Presence
 from quorate.protocol.jute import encode_buffer, encode_strings

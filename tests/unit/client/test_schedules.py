@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from quorate.client.schedule import Cron, Span, schedule_of
+from quorate.client.jobs.schedule import Cron, Span, schedule_of
 from quorate.errors import UsageError
 from quorate.protocol.job_record import DATE_MAX_MS
 from support.cron_model import FIELDS, Entry, random_field

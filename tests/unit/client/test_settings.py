@@ -13,11 +13,11 @@ from click.testing import CliRunner
 
 import quorate
 from quorate import Sasl, UsageError
-from quorate.cli.client_options import auth_option, servers_option
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
+from quorate.cli.common.client_options import auth_option, servers_option
 from quorate.cli.locking.commands import lock
-from quorate.client.hosts import read_hosts
-from quorate.client.settings import DEFAULT_SERVERS, read_settings
+from quorate.client.config.hosts import read_hosts
+from quorate.client.config.settings import DEFAULT_SERVERS, read_settings
 
 ARGUMENTS = ("session_timeout_ms", "request_timeout_ms", "auth", "tls", "exactly_once")
 PASSWORD = "hunter2"

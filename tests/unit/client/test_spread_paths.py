@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from quorate.client.core import requests
+from quorate.client.core.groups import listing, messages
+from quorate.client.core.groups.procedure import Role
 from quorate.client.core.requests import Multi
-from quorate.client.core.routing import listing, messages
-from quorate.client.core.routing.procedure import Role
 from quorate.client.errors import BadVersion, NoAuth, NoNode, TimedOutBefore, Unreachable
 from quorate.client.values import OPEN_ACL
 from quorate.errors import OutcomeUnknown, UsageError

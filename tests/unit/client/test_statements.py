@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from quorate.client.statements import Statement, entering, watched_exit
+from quorate.client.hooks.statements import Statement, entering, watched_exit
 from support.mutants import catches
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.client.core.routing import commit
-from quorate.client.core.routing.supervisor import LANE_TASKS_MAX, Supervisor
+from quorate.client.core.groups import commit
+from quorate.client.core.groups.supervisor import LANE_TASKS_MAX, Supervisor
 from quorate.client.errors import Unreachable
 from quorate.protocol.groups import (
     TRANSACTION_AGE_MS_MAX,

@@ -9,8 +9,8 @@ from quorate.errors import SettingsError
 from quorate.node import audit_log
 from quorate.node.audit_log import AuditLog
 from quorate.node.settings.sources import load_settings
-from quorate.service.audit_trail import AuditRecord
-from quorate.tree.acl import Acl, Entry
+from quorate.service.monitoring.audit_trail import AuditRecord
+from quorate.tree.access.acl import Acl, Entry
 
 
 def run(path, zxids, cluster="aa" * 16, before_start=lambda: None, snapshot=0, acl=None):

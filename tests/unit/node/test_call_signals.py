@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from quorate.node.classes import signals
+from quorate.node.objects import signals
 from quorate.objects.host import Host
 from quorate.objects.metering import STEPS_MAX, Meter, OutOfSteps
 from quorate.objects.running import within

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 
 from quorate.node import memory
-from quorate.node.classes import cycles
-from quorate.node.classes.cycles import Cycles, Size, with_new_znodes
+from quorate.node.objects import cycles
+from quorate.node.objects.cycles import Cycles, Size, with_new_znodes
 
 
 class Ring:

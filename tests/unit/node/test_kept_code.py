@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from quorate.errors import ClassMissing, InvalidClass
-from quorate.node.classes import versions
-from quorate.node.classes.kept_code import KeptCode
+from quorate.node.objects import versions
+from quorate.node.objects.kept_code import KeptCode
 from quorate.node.settings.object_settings import check_sources
 from quorate.objects.classes import ObjectClass, register
 from quorate.objects.shipped import Queue

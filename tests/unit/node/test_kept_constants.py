@@ -10,7 +10,7 @@ from textwrap import dedent
 import pytest
 
 from quorate.errors import ClassMissing
-from quorate.node.classes.kept_code import KeptCode
+from quorate.node.objects.kept_code import KeptCode
 from quorate.objects.classes import ObjectClass, register
 from support.projects import imported
 

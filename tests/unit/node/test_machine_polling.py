@@ -7,7 +7,7 @@ import pytest
 
 from quorate.machines.agent import Key
 from quorate.machines.leads import Sight
-from quorate.node.machine import nodes
+from quorate.node.machines import nodes
 
 
 @pytest.mark.parametrize(("before", "lead", "count"), [(1, 1, 1), (1, 2, 0), (None, None, 0)])

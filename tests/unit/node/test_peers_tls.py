@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.cluster.addresses import Address
 from quorate.node.security.certificates import load_peer_material
 from quorate.node.security.security import PeerSecurity

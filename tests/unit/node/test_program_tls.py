@@ -8,9 +8,9 @@ import ssl
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
+from quorate.client.config.tls import server_context
 from quorate.client.dialling import error_text
-from quorate.client.tls import server_context
 from quorate.transports.dialling import dial
 from quorate.transports.tls import ProgramTls
 from support.certificates import client_context

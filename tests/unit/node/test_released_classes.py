@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.node.classes import released
-from quorate.node.classes.released import Origin, find_for_offered, find_released
+from quorate.node.objects import released
+from quorate.node.objects.released import Origin, find_for_offered, find_released
 from quorate.objects.classes import register
 from quorate.objects.own_files import OwnFile
 from support.projects import imported

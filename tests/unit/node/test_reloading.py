@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.node.reloading import Reloader
 from quorate.node.security.security import Security
 from quorate.node.settings.node_settings import NodeSettings

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from quorate.node.machine.root import RootClient, root_client
+from quorate.node.machines.root import RootClient, root_client
 
 
 def test_the_nodes_may_be_given_as_a_url(monkeypatch):

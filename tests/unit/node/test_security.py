@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.cluster.addresses import Address
 from quorate.errors import SettingsError
 from quorate.node.listeners.clients import ClientBounds, ClientListener

@@ -12,7 +12,7 @@ from quorate.node.settings.node_settings import SETTINGS
 from quorate.node.settings.sources import load_settings, service_links
 from quorate.node.settings.units import parse_cluster
 from quorate.protocol.peer import PEER_FRAME_BYTES_MAX
-from quorate.tree.snapshot import BLOCK_SIZE_MAX
+from quorate.tree.store.snapshot import BLOCK_SIZE_MAX
 
 FLAGS = {"id": "1", "data": "/data"}
 

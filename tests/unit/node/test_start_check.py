@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.certs.dev_authority import DevAuthority
 from quorate.cli.main import cli
 from quorate.consensus.entry import Persist
 from quorate.consensus.raft.codec import encode_hard_state

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization
 
-from quorate.cli.dev_authority import DevAuthority, Pair
-from quorate.client.tls import tls_context
+from quorate.cli.certs.dev_authority import DevAuthority, Pair
+from quorate.client.config.tls import tls_context
 from quorate.errors import SettingsError
 from quorate.node.security import certificates
 from quorate.node.security.certificates import load_peer_material, load_server_material, signatures

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from quorate.cli.dev_authority import DevAuthority, Pair
+from quorate.cli.certs.dev_authority import DevAuthority, Pair
 from quorate.node.admin.server import AdminPages
 from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.node.security.certificates import load_server_material

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client.address import parse_hosts
+from quorate.client.config.address import parse_hosts
 from quorate.cluster.addresses import Address
 from quorate.errors import SettingsError, UsageError
 from quorate.node.security.sasl_users import read_users

@@ -22,8 +22,8 @@ from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.service_manager import ServiceManager
 from quorate.node.turn_logger import TurnLogger
-from quorate.service.counters import ClosedConnection
-from quorate.tree.quotas import Excess
+from quorate.service.monitoring.counters import ClosedConnection
+from quorate.tree.limits.quotas import Excess
 
 from .fakes import FakeTurn, eventually, run
 

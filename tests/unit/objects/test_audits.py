@@ -7,12 +7,13 @@ from dataclasses import dataclass
 import pytest
 
 import quorate
-from quorate.client.core import calls, requests
+from quorate.client.core import requests
+from quorate.client.core.recipes import calls
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects import codec, wire
-from quorate.service.auditor import VOTES, Vote, winner
-from quorate.tree import audits
-from quorate.tree.audits import FREEZE, NO_HASH, SETTLE, Audit
+from quorate.service.objects.auditor import VOTES, Vote, winner
+from quorate.tree.objects import audits
+from quorate.tree.objects.audits import FREEZE, NO_HASH, SETTLE, Audit
 from support.audit_mutants import mutant
 from support.mutants import catches
 from support.object_members import RUNNING, Members

@@ -9,12 +9,13 @@ from contextlib import suppress
 import pytest
 
 import quorate
-from quorate.client.core import calls, requests
+from quorate.client.core import requests
+from quorate.client.core.recipes import calls
 from quorate.objects import codec, wire
 from quorate.objects.host import Host, call_id
 from quorate.protocol import zookeeper_client
-from quorate.tree import parked_calls
-from quorate.tree.audits import hash_of
+from quorate.tree.objects import parked_calls
+from quorate.tree.objects.audits import hash_of
 from quorate.tree.tree import Tree
 from support.object_replicas import DATE_MS, OWNER, Parked, Replicas
 from support.plain_counter import Tables

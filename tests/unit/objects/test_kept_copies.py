@@ -21,7 +21,7 @@ from quorate.objects.kept.importing import import_class
 from quorate.objects.own_files import OwnFile, code_of
 from quorate.objects.raising import answer_for, error_in
 from quorate.objects.shipped_leases import withheld_answer
-from quorate.tree.reserve import DRAINING
+from quorate.tree.limits.reserve import DRAINING
 from support.projects import imported, write_project
 
 PACKAGE = {

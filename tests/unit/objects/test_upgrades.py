@@ -11,11 +11,11 @@ from quorate.client.core import requests
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects import codec
 from quorate.objects.classes import register
-from quorate.service.auditor import MARK_OBJECTS_MAX
 from quorate.service.batch import Wake, encode_run, read_runs
-from quorate.service.class_switches import FRESH_MS, OFFERS, ClassSwitches
-from quorate.tree.audits import MARK, Audit
-from quorate.tree.classes import Switch, switch_to
+from quorate.service.objects.auditor import MARK_OBJECTS_MAX
+from quorate.service.objects.class_switches import FRESH_MS, OFFERS, ClassSwitches
+from quorate.tree.objects.audits import MARK, Audit
+from quorate.tree.objects.classes import Switch, switch_to
 from quorate.tree.tree import Tree
 from support.mutants import catches
 from support.object_members import Members

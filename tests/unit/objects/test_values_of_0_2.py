@@ -68,7 +68,7 @@ from quorate.objects.classes import register
 from quorate.objects.host import Host
 from quorate.objects.instance import Instance
 from quorate.objects.wire import NO_CALL
-from quorate.tree.classes import switch_to
+from quorate.tree.objects.classes import switch_to
 from quorate.tree.tree import Tree
 tree = Tree(host=Host([kind := register(Book)]))
 tree.switch(run := switch_to(tree.state, kind, 1), 1, 0)

@@ -8,11 +8,11 @@ import pytest
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.cuts import cut
-from quorate.tree.group import commit
-from quorate.tree.group.backup import Armed, awaits_others
-from quorate.tree.group.moves import IMPORT_IDLE_MS
-from quorate.tree.group.revival import revive
+from quorate.tree.cuts.cuts import cut
+from quorate.tree.groups import commit
+from quorate.tree.groups.backup import Armed, awaits_others
+from quorate.tree.groups.moves import IMPORT_IDLE_MS
+from quorate.tree.groups.revival import revive
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.group_trees import (

@@ -16,12 +16,12 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MODE, RECIPE_MODE
 from quorate.protocol.groups import ABSENT_ZXID, SPREAD, TransactionId
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree import snapshot
-from quorate.tree.group import commit
-from quorate.tree.group.group import Group
-from quorate.tree.quotas import Quotas
+from quorate.tree.groups import commit
+from quorate.tree.groups.group import Group
+from quorate.tree.limits.quotas import Quotas
 from quorate.tree.state import State, check_state
-from quorate.tree.table import Packing
+from quorate.tree.store import snapshot
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support import group_trees as ask
 from support.group_trees import OWNER, ROUTING, SUPERVISOR, Waits, code_of, records

@@ -14,7 +14,7 @@ from quorate.merging import Bag, Count, Map, Max, Set, Versioned
 from quorate.merging.state import State, copy_of
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging import Answer, Delta
-from quorate.tree.merging import _add, _declare
+from quorate.tree.merging.exchanges import _add, _declare
 
 FORMS = ("tuple", "dataclass", "model")
 

@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from quorate.client.core import calls
+from quorate.client.core.recipes import calls
 from quorate.client.core.requests import claim
 from quorate.objects.classes import register
 from quorate.protocol import zookeeper_client as wire
@@ -15,13 +15,15 @@ from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.groups import SPREAD, TransactionId, read_page
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree import audits, quotas, snapshot
-from quorate.tree.classes import switch_to
-from quorate.tree.sessions import ADOPTED
+from quorate.tree.limits import quotas
+from quorate.tree.objects import audits
+from quorate.tree.objects.classes import switch_to
+from quorate.tree.sessions.sessions import ADOPTED
 from quorate.tree.state import check_state
-from quorate.tree.table import Packing
+from quorate.tree.store import snapshot
+from quorate.tree.store.table import Packing
+from quorate.tree.store.znode import shown_data
 from quorate.tree.tree import Tree
-from quorate.tree.znode import shown_data
 from support import group_trees as ask
 from support.group_trees import OWNER, ROUTING, SUPERVISOR, Waits, code_of
 from support.object_replicas import host_with

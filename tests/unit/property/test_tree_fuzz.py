@@ -12,7 +12,7 @@ from quorate.errors import CorruptData, RemoteProtocolError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 

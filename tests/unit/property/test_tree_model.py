@@ -24,11 +24,11 @@ from hypothesis.stateful import (
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree import quotas as quotas_module
-from quorate.tree import snapshot as snapshot_module
-from quorate.tree.sessions import Owner
+from quorate.tree.limits import quotas as quotas_module
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
-from quorate.tree.table import Packing
+from quorate.tree.store import snapshot as snapshot_module
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 
 NO_NODE, BAD_VERSION, EPHEMERAL_PARENT, EXISTS, NOT_EMPTY = -101, -103, -108, -110, -111

@@ -10,8 +10,8 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.cuts import VIEW_IDLE_MS
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.cuts import sweep_views
-from quorate.tree.table import Packing
+from quorate.tree.cuts.cuts import sweep_views
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import Caller
 from support.views import cut, in_view

@@ -11,9 +11,9 @@ from quorate.protocol.groups import STAT_CURSOR, read_page
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within, read_map
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
-from quorate.tree.group import listings
+from quorate.tree.groups import listings
 from quorate.tree.paths import parent_of
-from quorate.tree.table import Packing
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import Namespace, Waits, page, reshard
 from support.views import cut, in_view

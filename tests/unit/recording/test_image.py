@@ -14,8 +14,8 @@ from quorate.recording.image import (
     first_difference,
 )
 from quorate.replication.turn import Channel, Turn
-from quorate.tree.acl import OPEN_ACL
-from quorate.tree.sessions import Owner
+from quorate.tree.access.acl import OPEN_ACL
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.tree import Tree
 
 
@@ -65,8 +65,8 @@ def test_refusal_names_the_field(value):
         "os:getpid",
         "quorate.recording.ring:Ring",
         "quorate.objects.loading:load_classes",
-        "quorate.service.authenticator:hashlib",
-        "quorate.service.authenticator:b64encode",
+        "quorate.service.access.authenticator:hashlib",
+        "quorate.service.access.authenticator:b64encode",
         "quorate.tree.tree:__builtins__",
     ],
 )

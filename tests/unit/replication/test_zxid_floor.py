@@ -21,7 +21,7 @@ from quorate.replication.zxid_floor import (
     raised,
 )
 from quorate.service.server import CoordinationServer
-from quorate.tree.objects import SEED_SHIFT
+from quorate.tree.objects.znodes import SEED_SHIFT
 from support.server_trio import WALL_MS, Trio
 
 RESTORED = before_era_after(0) + 1

@@ -7,7 +7,7 @@ from struct import pack
 import pytest
 
 from quorate.service import service
-from quorate.service.counters import REASONS
+from quorate.service.monitoring.counters import REASONS
 from support.mutants import catches
 
 

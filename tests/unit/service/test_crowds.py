@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.service.fair_queue import PIPELINE_CROWDS_MAX, PIPELINE_REQUESTS_MAX
+from quorate.service.limits.fair_queue import PIPELINE_CROWDS_MAX, PIPELINE_REQUESTS_MAX
 from quorate.service.settings import ServiceSettings
 
 CROWD_BYTES = ServiceSettings().overload_bytes

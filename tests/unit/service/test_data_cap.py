@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from quorate.client.core import calls
+from quorate.client.core.recipes import calls
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import TransferLeadership
 from quorate.node.checks.data_watch import DataWatch
@@ -18,8 +18,8 @@ from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.member_caps import MemberCaps
 from quorate.service.controls import SetLimits
-from quorate.service.data_cap import DataCap
-from quorate.service.growth import growth_of
+from quorate.service.limits.data_cap import DataCap
+from quorate.service.limits.growth import growth_of
 from quorate.service.service import ClientService
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree

@@ -7,9 +7,9 @@ from quorate.protocol.access import ANY_OLDER, Grant, Policy
 from quorate.protocol.sasl import secrets_of
 from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.service import state_machine
-from quorate.service.trespassers import Trespassers
+from quorate.service.access.revoked_ephemerals import Trespassers
 from quorate.tree import tree
-from quorate.tree.rights import ALL
+from quorate.tree.access.rights import ALL
 from support.mutants import catches
 from support.sasl_client import SaslClient
 from unit.service.test_identities import OK, USERS, acl, log_in, token, who

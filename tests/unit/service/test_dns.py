@@ -16,7 +16,7 @@ import pytest
 from dns.flags import AA, RA, TC
 from dns.rcode import Rcode
 
-from quorate.client.hosts import read_hosts
+from quorate.client.config.hosts import read_hosts
 from quorate.errors import SettingsError, UsageError
 from quorate.node.listeners import dns as listening
 from quorate.node.listeners import dns_messages

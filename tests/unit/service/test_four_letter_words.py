@@ -2,7 +2,7 @@
 
 import pytest
 
-import quorate.tree.digest as digest_module
+import quorate.tree.store.digest as digest_module
 from quorate.protocol.four_letter import ALLOWED_WORDS, WORDS, ServerInfo
 
 EVERY_WORD = WORDS - {b"kill"}

@@ -7,7 +7,7 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.batch import Found
 from quorate.service.controls import SetLimits
-from quorate.service.group_member import namespace_of
+from quorate.service.groups.member import namespace_of
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.server_trio import WALL_MS, Trio

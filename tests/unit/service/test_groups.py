@@ -20,11 +20,11 @@ from quorate.protocol.groups import TransactionId, encode_id, encode_longs
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.shards import LAYOUT_EVENT, read_layout
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode
-from quorate.service.audit_trail import take_records
 from quorate.service.batch import Found
-from quorate.service.group_client import GroupClient, LockWaits
-from quorate.service.group_member import GroupMember
-from quorate.service.handshake import SUPERVISOR_SESSIONS
+from quorate.service.groups.client import GroupClient, LockWaits
+from quorate.service.groups.member import GroupMember
+from quorate.service.monitoring.audit_trail import take_records
+from quorate.service.sessions.handshake import SUPERVISOR_SESSIONS
 from quorate.tree import parking
 from quorate.tree.state import check_state
 from support import group_trees

@@ -5,7 +5,7 @@ from struct import pack, unpack_from
 import pytest
 
 from quorate.protocol.sasl import secrets_of
-from quorate.service.authenticator import IDENTITIES_MAX, plain_address
+from quorate.service.access.authenticator import IDENTITIES_MAX, plain_address
 from support.sasl_client import SaslClient
 
 USERS = {name: secrets_of(name, "secret") for name in ("bob", "eve", "admin")}

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.protocol.zookeeper_client import create, set_data
-from quorate.service.onlookers import BUSY_ENTRIES, BUSY_TICKS, FORWARD_MS
+from quorate.service.idle_followers import BUSY_ENTRIES, BUSY_TICKS, FORWARD_MS
 from support.server_trio import HANDSHAKE, WALL_MS, Trio
 
 

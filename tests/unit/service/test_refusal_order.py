@@ -4,7 +4,7 @@ import pytest
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.once import over_cap_form
+from quorate.tree.sessions.once import over_cap_form
 from quorate.tree.tree import Tree
 from support.capped_trio import CAP, FULL, Capped
 from support.object_replicas import OWNER

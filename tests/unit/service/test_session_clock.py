@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.service.session_clock import SessionClock, patience_ms
+from quorate.service.sessions.clock import SessionClock, patience_ms
 
 
 @given(

@@ -8,11 +8,11 @@ from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import OpCode
 from quorate.service import connections
 from quorate.service.client import Client
-from quorate.service.session_ends import SessionEnds
-from quorate.service.turn_budget import TurnBudget
+from quorate.service.limits.turn_budget import TurnBudget
+from quorate.service.sessions.ends import SessionEnds
 from quorate.tree import listing_cache, reads
-from quorate.tree.table import Packing
-from quorate.tree.work import REQUEST_WORK
+from quorate.tree.limits.work import REQUEST_WORK
+from quorate.tree.store.table import Packing
 from support.mutants import catches
 
 REQUESTS = 32

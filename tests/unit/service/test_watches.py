@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.protocol.zookeeper import EventType
-from quorate.tree.acl import OPEN_ACL
-from quorate.tree.watches import ClientWatches, Kind
+from quorate.tree.access.acl import OPEN_ACL
+from quorate.tree.watching.watches import ClientWatches, Kind
 
 PATHS = [b"/", b"/a", b"/a/b"]
 WHO = st.integers(0, 2)

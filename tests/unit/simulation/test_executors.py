@@ -10,7 +10,7 @@ from contextlib import closing
 
 import pytest
 
-from quorate.cli import progress
+from quorate.cli.common import progress
 from quorate.cli.simulate.places import workers_at
 from quorate.errors import UsageError
 from quorate.lab.campaigns import batch, executors

@@ -14,7 +14,7 @@ from quorate.cluster.addresses import Address
 from quorate.consensus.entry import Entry
 from quorate.errors import DiskFailed
 from quorate.lab.simulation.model.disk import VirtualDisk
-from quorate.node.machine.directory import MachineDirectory
+from quorate.node.machines.directory import MachineDirectory
 from quorate.storage.archive import LIST_EVERY, Coverage
 from quorate.storage.held_disk import HeldDisk
 from quorate.storage.real_disk import RealDisk

@@ -6,11 +6,11 @@ import pytest
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.acl import READ_ONLY_ACL
-from quorate.tree.sessions import Owner
+from quorate.tree.access.acl import READ_ONLY_ACL
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
-from quorate.tree.watch_events import Watches
+from quorate.tree.watching.watch_events import Watches
 
 PASSWORD = bytes(range(16))
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-import quorate.tree.acl as acl_module
+import quorate.tree.access.acl as acl_module
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree.acl import ENTRIES_MAX, INTERNED_BYTES_MAX, OPEN_ACL, Entry, read_acl
+from quorate.tree.access.acl import ENTRIES_MAX, INTERNED_BYTES_MAX, OPEN_ACL, Entry, read_acl
 
 R, W, C, D, A = 1, 2, 4, 8, 16
 NO_AUTH = ErrorCode.NO_AUTH

@@ -9,15 +9,15 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.groups import Presence
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.service.batch import Expire
-from quorate.service.session_tracker import SessionTracker
+from quorate.service.sessions.tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
-from quorate.tree import parked_calls
-from quorate.tree.acl import OPEN_ACL
-from quorate.tree.group import adoption
-from quorate.tree.sessions import Session
+from quorate.tree.access.acl import OPEN_ACL
+from quorate.tree.groups import adoption
+from quorate.tree.objects import parked_calls
+from quorate.tree.sessions.sessions import Session
 from quorate.tree.state import Transaction
+from quorate.tree.store.znode import Znode
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode
 from support.group_trees import OWNER, Caller, Namespace
 
 OLD = b"the old password"

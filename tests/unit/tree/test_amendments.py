@@ -10,7 +10,7 @@ from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.moves import PIN, UNSPREAD
 from quorate.protocol.shards import encode_map, read_map
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree.group import amendments
+from quorate.tree.groups import amendments
 from quorate.tree.tree import Tree
 from support.group_trees import ZOOKEEPER, Caller, Namespace, finish, prepare, reshard, unchanged
 from support.mutants import catches

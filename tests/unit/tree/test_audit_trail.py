@@ -7,10 +7,10 @@ import pytest
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.zookeeper import OpCode
-from quorate.service.audit_trail import GAP, describe_identities, make_tree, take_records
+from quorate.service.monitoring.audit_trail import GAP, describe_identities, make_tree, take_records
 from quorate.service.settings import ServiceSettings
-from quorate.tree.sessions import Owner
-from quorate.tree.watch_events import NullWatches
+from quorate.tree.sessions.sessions import Owner
+from quorate.tree.watching.watch_events import NullWatches
 
 OWNER = Owner(2, 1, 1)
 BOB = (("ip", "10.0.0.7"), ("digest", "bob:HASH"))

@@ -7,8 +7,8 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MAX, COUNTER_MODE, OWN_SESSION_PREFIX
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS
-from quorate.service.audit_trail import AuditingTree
-from quorate.tree.table import Packing
+from quorate.service.monitoring.audit_trail import AuditingTree
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 
 

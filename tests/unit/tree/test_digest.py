@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from quorate.protocol import zookeeper_client as wire
-from quorate.tree import digest as digest_module
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions.sessions import Owner
+from quorate.tree.store import digest as digest_module
+from quorate.tree.store.znode import hash_record
 from quorate.tree.tree import Tree
-from quorate.tree.znode import hash_record
 
 
 def fresh(client):

@@ -9,9 +9,9 @@ from quorate.protocol.groups import TransactionId
 from quorate.protocol.jute import INT, encode_buffer
 from quorate.protocol.shards import roster_path
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.cuts import cut
-from quorate.tree.group.backup import NO_SESSION, Armed, awaits_others
-from quorate.tree.group.revival import revive
+from quorate.tree.cuts.cuts import cut
+from quorate.tree.groups.backup import NO_SESSION, Armed, awaits_others
+from quorate.tree.groups.revival import revive
 from quorate.tree.tree import Tree
 from support.group_trees import (
     SUPERVISOR,

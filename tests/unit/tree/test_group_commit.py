@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.client.core import calls
+from quorate.client.core.recipes import calls
 from quorate.objects.classes import register
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MODE, RECIPE_MODE
 from quorate.protocol.groups import ABSENT_ZXID, OpenTransaction, TransactionId, read_pending
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree import audits
-from quorate.tree.classes import switch_to
-from quorate.tree.group import commit, ledger
-from quorate.tree.table import Packing
+from quorate.tree.groups import commit, ledger
+from quorate.tree.objects import audits
+from quorate.tree.objects.classes import switch_to
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import (
     OWNER,

@@ -6,8 +6,8 @@ from itertools import count
 
 import pytest
 
-from quorate.client.core import calls
-from quorate.client.core.routing.mover import SLICE_BYTES
+from quorate.client.core.groups.mover import SLICE_BYTES
+from quorate.client.core.recipes import calls
 from quorate.objects.classes import register
 from quorate.objects.wire import PARKED, RESULT
 from quorate.protocol import zookeeper_client as wire
@@ -16,11 +16,11 @@ from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.moves import LAST_PIECE, WITHDRAWN, encode_move
 from quorate.protocol.shards import range_of
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree import audits
-from quorate.tree.classes import switch_to
-from quorate.tree.group.hand_over import SEAL
-from quorate.tree.group.moves import IMPORT_IDLE_MS
-from quorate.tree.table import Packing
+from quorate.tree.groups.hand_over import SEAL
+from quorate.tree.groups.moves import IMPORT_IDLE_MS
+from quorate.tree.objects import audits
+from quorate.tree.objects.classes import switch_to
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import (
     OWNER,

@@ -6,9 +6,9 @@ from functools import partial
 
 import pytest
 
-from quorate.client.core.routing import policies, reconciling, write_off
-from quorate.client.core.routing.inspector import Inspector
-from quorate.client.core.routing.supervisor import Supervisor
+from quorate.client.core.groups import policies, reconciling, write_off
+from quorate.client.core.groups.inspector import Inspector
+from quorate.client.core.groups.supervisor import Supervisor
 from quorate.client.errors import Conflict, Unreachable
 from quorate.errors import QuorateError, Refused
 from quorate.lab.mutants.mutant import Patches
@@ -20,8 +20,8 @@ from quorate.protocol.jute import INT, encode_buffer
 from quorate.protocol.reconciling import Doubt, Step, encode_rank
 from quorate.protocol.shards import roster_path
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree.group.reconciling import doubt_founding, doubt_recovery, report
-from quorate.tree.group.revival import revive
+from quorate.tree.groups.reconciling import doubt_founding, doubt_recovery, report
+from quorate.tree.groups.revival import revive
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.group_trees import (

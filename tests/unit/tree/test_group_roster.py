@@ -10,8 +10,8 @@ from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import INT, encode_buffer
 from quorate.protocol.shards import RANGES, evened, roster_path
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
-from quorate.tree.group import roster
-from quorate.tree.group.commit import HANDLERS, TURN_HANDLERS
+from quorate.tree.groups import roster
+from quorate.tree.groups.commit import HANDLERS, TURN_HANDLERS
 from quorate.tree.tree import Tree
 from support.group_trees import (
     OWNER,

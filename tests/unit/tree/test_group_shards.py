@@ -12,11 +12,11 @@ from quorate.protocol.extensions import COUNTER_MODE, RECIPE_MODE
 from quorate.protocol.groups import SPREAD, STAT_CURSOR, read_page
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode, decode_stat, encode_event
-from quorate.tree.group import hand_over as hand_overs
-from quorate.tree.group import listings
-from quorate.tree.table import Packing
+from quorate.tree.groups import hand_over as hand_overs
+from quorate.tree.groups import listings
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
-from quorate.tree.watches import ClientWatches, Kind
+from quorate.tree.watching.watches import ClientWatches, Kind
 from support.group_trees import (
     ZOOKEEPER,
     Caller,

@@ -10,8 +10,8 @@ from quorate.protocol.jute import INT, LONG, encode_buffer, encode_strings
 from quorate.protocol.moves import PIN, STOP, UNPIN
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Part
-from quorate.tree.group import teams
-from quorate.tree.rights import ALL
+from quorate.tree.access.rights import ALL
+from quorate.tree.groups import teams
 from quorate.tree.tree import Tree
 from support.group_trees import Caller, Namespace, code_of, decide, page, prepare, reshard
 from support.mutants import catches

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from quorate.protocol.zookeeper_client import create, delete
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.tree import Tree
 
 CHILDREN = 50_000

@@ -12,8 +12,8 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.lock_grants import BLOCKED, GRANTED, UNDECIDED, VERDICT_EVENT, parse_ruling
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode, decode_event
 from quorate.tree import lock_queue
-from quorate.tree.watches import ClientWatches
-from quorate.tree.work import REQUEST_WORK
+from quorate.tree.limits.work import REQUEST_WORK
+from quorate.tree.watching.watches import ClientWatches
 
 CONTENDER, PERSISTENT = 3, 2  # create modes
 

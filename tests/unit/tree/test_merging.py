@@ -16,7 +16,7 @@ from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.merging import ADD, JOIN, Delta, encode_delta, encode_deltas, parse_answer
 from quorate.protocol.zookeeper import ErrorCode, OpCode, Permission
 from quorate.service import relay
-from quorate.tree import merging
+from quorate.tree.merging import exchanges
 from quorate.tree.refused import Refused
 from quorate.tree.tree import Tree
 from support.group_trees import Caller
@@ -60,7 +60,7 @@ def test_an_answer_has_what_changed_until_another_write_intervenes(caller):
 
 def test_dead_replicas_are_forgotten_and_their_deltas_void(caller, monkeypatch):
     """Beyond a number, and after a week; one with a session stays."""
-    monkeypatch.setattr(merging, "ABSENT_MAX", 5)
+    monkeypatch.setattr(exchanges, "ABSENT_MAX", 5)
     caller.do(wire.create(b"/v/%032x__replica__1" % 0, b"", 1))
     for replica in range(1, 30):
         caller.do(exchange(JOIN, replica), exchange(ADD, replica, 1, ONE))
@@ -117,7 +117,8 @@ def test_siblings_count_towards_the_cap_on_data(caller):
     lines = [b'versions ["v"]\t%016x:1:"%b"\n' % (writer, b"x" * 1_000) for writer in (0, 1)]
     caller.do(exchange(ADD, 0, 1, lines[0]))
     assert (
-        merging.growth_bytes(caller.tree.state, Reader(exchange(ADD, 1, 1, lines[1]).body)) > 1_000
+        exchanges.growth_bytes(caller.tree.state, Reader(exchange(ADD, 1, 1, lines[1]).body))
+        > 1_000
     )
 
 
@@ -167,7 +168,7 @@ def test_damaged_requests_and_data_stop_nothing(caller, seed):
         step = rng.choice((ADD, ADD, JOIN, 3, 4))
         body = damaged(exchange(step, step == JOIN, 2, lines * (step == ADD)).body)
         with suppress(RemoteProtocolError):
-            merging.growth_bytes(caller.tree.state, Reader(body))
+            exchanges.growth_bytes(caller.tree.state, Reader(body))
         digest, code = caller.tree.digest(), caller.send(wire.Part(OpCode.EXCHANGE, body)).error
         assert not code or caller.tree.digest() == digest
         codes.add(code)

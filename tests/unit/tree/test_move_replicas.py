@@ -8,7 +8,7 @@ from itertools import islice
 import pytest
 
 from quorate.protocol import zookeeper_client as wire
-from quorate.tree.table import Packing
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import OWNER, ROUTING, SUPERVISOR, Caller, Namespace, page, reshard
 

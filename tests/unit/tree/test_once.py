@@ -10,11 +10,11 @@ from quorate.errors import CorruptData
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.jute import LONG
 from quorate.protocol.zookeeper import ErrorCode, OpCode, encode_request
-from quorate.tree import once as once_module
-from quorate.tree import results as results_module
-from quorate.tree import snapshot as snapshot_module
-from quorate.tree.results import RESULT_BYTES_MAX, RESULTS_MAX, Results
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions import once as once_module
+from quorate.tree.sessions import results as results_module
+from quorate.tree.sessions.results import RESULT_BYTES_MAX, RESULTS_MAX, Results
+from quorate.tree.sessions.sessions import Owner
+from quorate.tree.store import snapshot as snapshot_module
 from quorate.tree.tree import Tree
 
 SEQUENTIAL = 2

@@ -8,9 +8,10 @@ import pytest
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.service.growth import growth_of
-from quorate.tree import acl, reads, reply_cache, writes
-from quorate.tree.table import Packing
+from quorate.service.limits.growth import growth_of
+from quorate.tree import reads, reply_cache, writes
+from quorate.tree.access import acl
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.mutants import catches
 

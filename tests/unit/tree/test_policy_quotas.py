@@ -8,10 +8,10 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.access import UNLIMITED, Allowance, Policy
 from quorate.protocol.groups import TransactionId
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree import policy_quotas
-from quorate.tree.policy_quotas import PolicyQuota, PolicyQuotas
+from quorate.tree.limits import policy_quotas
+from quorate.tree.limits.policy_quotas import PolicyQuota, PolicyQuotas
 from quorate.tree.state import check_state
-from quorate.tree.table import Packing
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import Namespace, finish, prepare
 from support.mutants import catches

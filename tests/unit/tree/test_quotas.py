@@ -6,7 +6,7 @@ import pytest
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.tree.quotas import LEVELS_MAX, Limits, Quota, read_limits
+from quorate.tree.limits.quotas import LEVELS_MAX, Limits, Quota, read_limits
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 
@@ -230,7 +230,9 @@ def measured(monkeypatch):
         found.append(quota.znodes)
 
     monkeypatch.setattr(Quota, "measure", note)
-    monkeypatch.setattr("quorate.tree.quotas.Quotas.check", lambda *_: True)  # it counts, too
+    monkeypatch.setattr(
+        "quorate.tree.limits.quotas.Quotas.check", lambda *_: True
+    )  # it counts, too
     return found
 
 

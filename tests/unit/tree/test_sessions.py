@@ -7,9 +7,9 @@ import pytest
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.service.batch import Reap
-from quorate.service.session_tracker import SessionTracker
+from quorate.service.sessions.tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions.sessions import Owner
 
 PASSWORD = bytes(range(16))
 

@@ -9,9 +9,9 @@ import pytest
 from quorate.errors import CorruptData, InvariantBroken
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree import snapshot as snapshot_module
-from quorate.tree.sessions import Owner
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
+from quorate.tree.store import snapshot as snapshot_module
 from quorate.tree.tree import Tree
 
 

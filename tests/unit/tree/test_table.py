@@ -12,16 +12,17 @@ import pytest
 from quorate.errors import CorruptData
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
-from quorate.service import counters
-from quorate.tree import acl, digest, path_index, snapshot
-from quorate.tree.page import PagedChildren
-from quorate.tree.pages import KeptSlots, Pages
-from quorate.tree.path_index import PathIndex
-from quorate.tree.sessions import Owner
+from quorate.service.monitoring import counters
+from quorate.tree.access import acl
+from quorate.tree.sessions.sessions import Owner
 from quorate.tree.state import check_state
-from quorate.tree.table import PAGED_BYTES_MAX, Packing
+from quorate.tree.store import digest, path_index, snapshot
+from quorate.tree.store.page import PagedChildren
+from quorate.tree.store.pages import KeptSlots, Pages
+from quorate.tree.store.path_index import PathIndex
+from quorate.tree.store.table import PAGED_BYTES_MAX, Packing
+from quorate.tree.store.znode import Znode, encode_record
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode, encode_record
 from support.mutants import catches
 
 OWNER = Owner(1, 1, 1)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from quorate import command, monotonic_ms, query
-from quorate.client.core import calls
+from quorate.client.core.recipes import calls
 from quorate.objects.classes import register
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Part
-from quorate.tree.classes import switch_to
+from quorate.tree.objects.classes import switch_to
 from quorate.tree.tree import Tree
 from support.group_trees import Caller, Namespace
 from support.object_replicas import host_with

@@ -14,8 +14,8 @@ from quorate.protocol.jute import LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Part
 from quorate.tree import reads
-from quorate.tree.cuts import sweep_views
-from quorate.tree.table import Packing
+from quorate.tree.cuts.cuts import sweep_views
+from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree
 from support.group_trees import Caller, Namespace, decide, finish, outcome, page, prepare, reshard
 from support.mutants import catches

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.acl import OPEN_ACL
+from quorate.tree.access.acl import OPEN_ACL
 from quorate.tree.tree import Tree
 
 CREATED, DELETED, CHANGED, CHILDREN = 1, 2, 3, 4

@@ -1,9 +1,9 @@
 """Who may call a worker's actors: whoever can read the secret. It is replaced when one has left.
 
-That is so when a node says it (``tree/exposures.py``), or when the ACL of ``/actors`` has changed.
-For the latter, the secret's random bytes are followed by the version of that ACL, unless it is 0,
-and by the marks of earlier ACLs of which there may still be copies (``acl_copies.py``). So a worker
-also sees the changes from before its start, and completes what another has begun.
+That is so when a node says it (``tree/access/exposures.py``), or when the ACL of ``/actors`` has
+changed. For the latter, the secret's random bytes are followed by the version of that ACL, unless
+it is 0, and by the marks of earlier ACLs of which there may still be copies (``acl_copies.py``). So
+a worker also sees the changes from before its start, and completes what another has begun.
 
 Invariant: under an enabled policy, a secret that is due but cannot be replaced admits nobody.
 """
@@ -27,7 +27,7 @@ from quorate.client.core import requests
 from quorate.client.core.access import inquiry
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.store import ACL_MS, Store
-from quorate.client.core.participant import value_of
+from quorate.client.core.recipes.participant import value_of
 from quorate.client.core.requests import Request
 from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode
 from quorate.client.values import Acl, AclEntry

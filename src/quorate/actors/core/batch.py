@@ -28,7 +28,7 @@ from quorate.client.core.actors import receipts
 from quorate.client.core.actors.caller import LOSSES_MAX
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.wire import DELETE, Change, Ending, Status
-from quorate.client.core.participant import TRANSIENT
+from quorate.client.core.recipes.participant import TRANSIENT
 from quorate.client.errors import BadVersion, Conflict, NodeExists, NoNode
 from quorate.errors import QuorateError
 from quorate.objects.wire import RESULT, failed

@@ -11,7 +11,7 @@ from typing import Final
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.store import Store
-from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.values import Stat
 
 READ_MS: Final = 60_000

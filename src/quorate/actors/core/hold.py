@@ -18,7 +18,7 @@ from quorate.actors.core.settings import WorkerSettings
 from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import do_nothing
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.requests import Multi, Request
 from quorate.client.errors import ClientClosed, SessionExpired
 from quorate.errors import DidNotHappen, QuorateError, UsageError

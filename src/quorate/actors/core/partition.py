@@ -16,7 +16,7 @@ from quorate.actors.core.pool import ActivationPool
 from quorate.actors.core.wakeups import WakeupSchedule
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.wire import Behind, Over, Status
-from quorate.client.core.participant import TRANSIENT, Stage
+from quorate.client.core.recipes.participant import TRANSIENT, Stage
 from quorate.client.errors import ClientClosed
 from quorate.errors import QuorateError
 from quorate.objects.wire import RESULT

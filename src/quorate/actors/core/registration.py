@@ -9,7 +9,7 @@ from quorate.client.core.actors import identity
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.store import Store, partitions_in
-from quorate.client.core.participant import value_of
+from quorate.client.core.recipes.participant import value_of
 from quorate.client.errors import BadVersion, NoAuth
 from quorate.client.values import Znode
 from quorate.errors import InvalidClass

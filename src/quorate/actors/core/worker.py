@@ -29,8 +29,8 @@ from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.identity import Description
 from quorate.client.core.actors.store import Watch
 from quorate.client.core.actors.wire import Ask, Behind, Over, Reply, Status
-from quorate.client.core.participant import Stage
-from quorate.client.core.parties import MemberCore
+from quorate.client.core.recipes.participant import Stage
+from quorate.client.core.recipes.parties import MemberCore
 from quorate.client.errors import NoAuth
 from quorate.client.values import State
 from quorate.protocol import actor_layout as layout

@@ -9,8 +9,8 @@ from typing import Final
 
 import click
 
-from quorate.cli.options import naming
-from quorate.client.password_file import read_password
+from quorate.cli.common.options import naming
+from quorate.client.config.password_file import read_password
 from quorate.errors import UsageError
 from quorate.node.settings.units import parse_count, parse_size_bytes
 from quorate.protocol.access import UNLIMITED, Allowance

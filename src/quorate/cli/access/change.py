@@ -15,13 +15,13 @@ import click
 
 from quorate.cli.access.cluster import Cluster
 from quorate.cli.access.edits import loss_of
-from quorate.cli.columns import format_table
-from quorate.cli.options import print_json
+from quorate.cli.common.columns import format_table
+from quorate.cli.common.options import print_json
 from quorate.errors import DidNotHappen, OutcomeUnknown, QuorateError, Refused, UsageError
 from quorate.printable import printable
 from quorate.protocol.access import Policy, SessionRow
 from quorate.protocol.access_changes import changes_between, describe_identity
-from quorate.tree.access_requests import why_invalid
+from quorate.tree.access.requests import why_invalid
 
 _ATTEMPTS_MAX: Final = 30
 _LISTED_MAX: Final = 50

@@ -15,8 +15,8 @@ from typing import Any, Final, TypeVar
 
 from quorate.client import Client
 from quorate.client.core import access, requests
+from quorate.client.core.groups.procedure import Role, ask
 from quorate.client.core.requests import ProcedureRequest, Request
-from quorate.client.core.routing.procedure import Role, ask
 from quorate.client.errors import BadVersion, NoAuth, Unsupported
 from quorate.errors import OutcomeUnknown, QuorateError, Refused
 from quorate.protocol.access import ANY_OLDER, Allowance, Policy, SessionRow

@@ -10,8 +10,8 @@ from quorate.protocol.access import PASSWORDS_MAX, UNLIMITED, Allowance, Grant, 
 from quorate.protocol.access_changes import describe_identity
 from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.sasl import Secrets
-from quorate.tree.acl import READ, WRITE
-from quorate.tree.rights import rights_under
+from quorate.tree.access.acl import READ, WRITE
+from quorate.tree.access.rights import rights_under
 
 
 def enable(policy: Policy) -> Policy:

@@ -13,18 +13,18 @@ from quorate.cli.access import arguments, edits
 from quorate.cli.access.change import Change
 from quorate.cli.access.cluster import Cluster
 from quorate.cli.access.show import NOT_ENABLED, report, show
-from quorate.cli.client_options import auth_option, servers_option
-from quorate.cli.options import InOrder, exit_if_unknown, json_option, print_json
-from quorate.cli.tls_options import TlsFiles, tls_options
+from quorate.cli.common.client_options import auth_option, servers_option
+from quorate.cli.common.options import InOrder, exit_if_unknown, json_option, print_json
+from quorate.cli.common.tls_options import TlsFiles, tls_options
 from quorate.client import connect
-from quorate.client.hosts import read_hosts
+from quorate.client.config.hosts import read_hosts
 from quorate.errors import UsageError
 from quorate.protocol.access import Allowance, Grant, Policy
 from quorate.protocol.access_changes import describe_identity
 from quorate.protocol.sasl import secrets_of
 from quorate.protocol.shards import is_within
-from quorate.tree.acl import READ, is_named
-from quorate.tree.rights import ALL
+from quorate.tree.access.acl import READ, is_named
+from quorate.tree.access.rights import ALL
 
 _TIMEOUT_MS: Final = 10_000
 

@@ -8,12 +8,12 @@ from typing import Any
 import click
 
 from quorate.cli.access.cluster import Cluster
-from quorate.cli.columns import print_table
+from quorate.cli.common.columns import print_table
 from quorate.printable import printable
 from quorate.protocol.access import UNLIMITED, Allowance, Policy
 from quorate.protocol.access_changes import describe_identity
-from quorate.tree.acl import READ, is_named
-from quorate.tree.rights import rights_under
+from quorate.tree.access.acl import READ, is_named
+from quorate.tree.access.rights import rights_under
 
 NOT_ENABLED = (
     "the policy is not enabled: every client may use every path, until `quorate access enable`"

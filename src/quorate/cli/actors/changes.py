@@ -12,7 +12,7 @@ from typing import Any
 from quorate.actors.core.record import ANSWER_KEEP_MS
 from quorate.cli.shell.objects import result_in
 from quorate.client import AclEntry, Client, Hold, NoNode, QuotaExceeded
-from quorate.client.actor_host import DriverHost, host_of
+from quorate.client.actors.host import DriverHost, host_of
 from quorate.client.core.actors.receipts import receipt_for
 from quorate.client.core.actors.store import copyable
 from quorate.client.core.actors.wire import DELETE, Reply

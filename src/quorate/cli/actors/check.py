@@ -16,10 +16,10 @@ import click
 from quorate.actors.classes import ActorClass
 from quorate.actors.serving import worker
 from quorate.cli.actors.scan import UNCHECKED, Problem, Scan
-from quorate.cli.columns import Painted, print_table
-from quorate.cli.live import bar
-from quorate.cli.options import EXIT_AT_RISK, EXIT_UNKNOWN
-from quorate.cli.progress import Progress
+from quorate.cli.common.columns import Painted, print_table
+from quorate.cli.common.live import bar
+from quorate.cli.common.options import EXIT_AT_RISK, EXIT_UNKNOWN
+from quorate.cli.common.progress import Progress
 from quorate.client import Client
 from quorate.errors import QuorateError
 from quorate.printable import printable

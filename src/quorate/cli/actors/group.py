@@ -16,11 +16,17 @@ from msgspec.structs import replace
 
 from quorate.cli.actors import changes
 from quorate.cli.actors.znodes import GARBLED, Mail, Reader
-from quorate.cli.client_options import auth_option, servers_option
-from quorate.cli.columns import Cell, Painted, print_table
-from quorate.cli.options import InOrder, exit_if_unknown, json_option, print_json, read_duration_ms
+from quorate.cli.common.client_options import auth_option, servers_option
+from quorate.cli.common.columns import Cell, Painted, print_table
+from quorate.cli.common.options import (
+    InOrder,
+    exit_if_unknown,
+    json_option,
+    print_json,
+    read_duration_ms,
+)
+from quorate.cli.common.tls_options import TlsFiles, tls_options
 from quorate.cli.shell.objects import encode_arguments
-from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import connect
 from quorate.client.core.actors.store import copyable
 from quorate.errors import CallFailed, QuorateError, UsageError

@@ -15,7 +15,7 @@ from quorate.actors.readable import check_letter, check_record
 from quorate.actors.serving import name_refusals
 from quorate.cli.actors.znodes import Mail
 from quorate.client import Client, NoAuth, NoNode
-from quorate.client.actor_host import host_of
+from quorate.client.actors.host import host_of
 from quorate.errors import UsageError
 from quorate.protocol.actor_layout import ROOT, Actor, folder_of, key_of, parse_letter
 

@@ -13,9 +13,9 @@ from typing import Any
 
 import click
 
-from quorate.cli.ask import NotSent, TlsRefused, read_page, request, status_page
-from quorate.cli.options import FILE, naming
-from quorate.cli.tls_options import TlsFiles, tls_options
+from quorate.cli.common.ask import NotSent, TlsRefused, read_page, request, status_page
+from quorate.cli.common.options import FILE, naming
+from quorate.cli.common.tls_options import TlsFiles, tls_options
 from quorate.cluster.addresses import Address
 from quorate.errors import DidNotHappen, NoQuorum, OutcomeUnknown, UsageError
 from quorate.node.settings.units import parse_addresses

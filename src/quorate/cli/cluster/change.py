@@ -17,7 +17,7 @@ from quorate.cli.cluster.api import Cluster, Refused, admin_option
 from quorate.cli.cluster.progress import is_already_requested, watch
 from quorate.cli.cluster.removal import members_at, members_except, parse_kept, parse_members
 from quorate.cli.cluster.view import ClusterView, describe
-from quorate.cli.options import json_option, print_json
+from quorate.cli.common.options import json_option, print_json
 from quorate.errors import UsageError
 from quorate.node.settings.units import parse_cluster
 

@@ -19,8 +19,8 @@ from typing import Any
 import click
 
 from quorate.cli.cluster import change, recover, show, transfer, wait
+from quorate.cli.common.options import InOrder, exit_if_unknown
 from quorate.cli.kubernetes.control import control
-from quorate.cli.options import InOrder, exit_if_unknown
 
 
 class _Commands(InOrder):

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from quorate.cli import messages
 from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
+from quorate.cli.common import messages
 from quorate.node.admin.explanations import distinct, name_nodes, warnings
 
 FORMING_SECONDS = 2.0

@@ -9,7 +9,7 @@ import click
 
 from quorate.cli.cluster.api import Cluster, Refused
 from quorate.cli.cluster.view import ClusterView, describe
-from quorate.cli.live import Live, bar
+from quorate.cli.common.live import Live, bar
 from quorate.errors import NoQuorum, OutcomeUnknown
 
 _POLL_SECONDS = 0.1

@@ -12,13 +12,13 @@ from pathlib import Path
 import click
 
 from quorate.cli.cluster.old_leader import find_old_leader
-from quorate.cli.new_directory import (
+from quorate.cli.common.new_directory import (
     about_the_wait,
     describe_member,
     make_directory,
     member_options,
 )
-from quorate.cli.options import DIRECTORY
+from quorate.cli.common.options import DIRECTORY
 from quorate.consensus.entry import EntryKind
 from quorate.errors import CorruptData, RemoteProtocolError, UsageError
 from quorate.replication.batch import decode_entry
@@ -30,7 +30,7 @@ from quorate.storage.code_folder import CodeFolder
 from quorate.storage.inspection import Inspection, Verdict, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk
 from quorate.storage.survivor import Survivor, read_survivor
-from quorate.tree.restore import verify_blocks
+from quorate.tree.store.restore import verify_blocks
 
 _HELP = """Make a new cluster from ONE surviving data directory. Last resort.
 

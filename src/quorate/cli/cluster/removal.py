@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 
 from quorate.cli.cluster.api import Refused
 from quorate.cli.cluster.view import ClusterView
-from quorate.cli.options import naming
+from quorate.cli.common.options import naming
 from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.units import parse_addresses

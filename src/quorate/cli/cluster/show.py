@@ -10,9 +10,9 @@ import click
 from quorate.cli.cluster.api import Cluster, admin_option
 from quorate.cli.cluster.nodes import FORMING_SECONDS, complete, is_forming, second_hand
 from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
-from quorate.cli.columns import Painted, print_table
-from quorate.cli.messages import Leaderless, no_quorum
-from quorate.cli.options import EXIT_AT_RISK, json_option, print_json, strict_option
+from quorate.cli.common.columns import Painted, print_table
+from quorate.cli.common.messages import Leaderless, no_quorum
+from quorate.cli.common.options import EXIT_AT_RISK, json_option, print_json, strict_option
 from quorate.errors import NoQuorum
 from quorate.node.admin.explanations import missing_links, missing_voters
 from quorate.replication.health import JUST_STARTED

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from quorate.cli.cluster.api import Cluster, admin_option
-from quorate.cli.options import json_option, print_json
+from quorate.cli.common.options import json_option, print_json
 
 
 @click.command("transfer", short_help="Transfer leadership to another node.")

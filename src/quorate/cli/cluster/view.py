@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from quorate.cli.messages import OLDER_LEADER, verdict
+from quorate.cli.common.messages import OLDER_LEADER, verdict
 from quorate.node.admin.explanations import reasons, warnings
 from quorate.replication import health
 from quorate.replication.reporter import FRESH_INTERVALS

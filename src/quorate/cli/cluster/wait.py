@@ -11,7 +11,7 @@ import click
 from quorate.cli.cluster.api import Cluster, admin_option
 from quorate.cli.cluster.nodes import complete, second_hand
 from quorate.cli.cluster.view import ClusterView, Page, describe, report_age_seconds
-from quorate.cli.options import json_option, print_json, read_duration_ms
+from quorate.cli.common.options import json_option, print_json, read_duration_ms
 from quorate.errors import NoQuorum, UsageError
 from quorate.node.admin.explanations import missing_links
 from quorate.node.settings.units import parse_duration_ms

@@ -14,10 +14,10 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from quorate.cli.common.options import naming
 from quorate.cli.convert.admin_address import admin_address
 from quorate.cli.convert.counterparts import counterpart
 from quorate.cli.convert.servers import ANY, Server, is_placeholder, likely_host, parse_server
-from quorate.cli.options import naming
 from quorate.cluster.addresses import Address, cluster_text, parse_address
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.node_settings import BY_KEY

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from quorate.cli.options import naming
+from quorate.cli.common.options import naming
 from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import UsageError
 

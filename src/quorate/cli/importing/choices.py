@@ -23,7 +23,7 @@ from quorate.protocol import actor_layout, actor_records, cache_layout, job_reco
 from quorate.protocol.actor_records import Record
 from quorate.protocol.extensions import COUNTER_MAX
 from quorate.protocol.zookeeper import CONTAINER_OWNER
-from quorate.tree.znode import RECIPE_OWNER
+from quorate.tree.store.znode import RECIPE_OWNER
 
 EPHEMERAL: Final = "ephemeral"
 """Also what lasts only as long as a session, a hold or a process; it is only counted."""
@@ -62,7 +62,7 @@ class Item(NamedTuple):
     """One znode of a backup.
 
     Attributes:
-        owner: a session, or the mark of a container or a TTL, as in ``tree/znode.py``.
+        owner: a session, or the mark of a container or a TTL, as in ``tree/store/znode.py``.
         counter: the number of its next sequential child.
         is_parent_only: it is created if it is missing, and otherwise left as it is.
         has_children: some of them are copied.

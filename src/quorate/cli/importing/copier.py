@@ -38,7 +38,7 @@ from quorate.client import (
     NotEmpty,
     Permission,
 )
-from quorate.client.address import join
+from quorate.client.config.address import join
 from quorate.client.errors import shown_path
 from quorate.errors import QuorateError, Refused, UsageError
 from quorate.protocol.merging_rows import HEAD

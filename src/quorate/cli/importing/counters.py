@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Final
 
 from quorate.client import Client, NoAuth, Unsupported
-from quorate.client.address import encode_path, join
+from quorate.client.config.address import encode_path, join
 from quorate.client.core import requests
 from quorate.client.errors import shown_path
 from quorate.errors import Refused, UsageError

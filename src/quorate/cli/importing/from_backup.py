@@ -10,6 +10,9 @@ from typing import Any
 
 import click
 
+from quorate.cli.common.live import bar
+from quorate.cli.common.options import print_json
+from quorate.cli.common.progress import Progress
 from quorate.cli.importing import choices
 from quorate.cli.importing.copier import first_error
 from quorate.cli.importing.subtree import Subtree, read_subtree
@@ -22,11 +25,8 @@ from quorate.cli.importing.writer import (
     SKIPPED,
     Writer,
 )
-from quorate.cli.live import bar
-from quorate.cli.options import print_json
-from quorate.cli.progress import Progress
 from quorate.client import Client, NoAuth
-from quorate.client.address import encode_path
+from quorate.client.config.address import encode_path
 from quorate.client.errors import shown_path
 from quorate.errors import Refused, UsageError
 from quorate.printable import printable

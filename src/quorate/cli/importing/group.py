@@ -18,17 +18,17 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.client_options import check_servers, read_login
+from quorate.cli.common.client_options import check_servers, read_login
+from quorate.cli.common.options import FILE, json_option
+from quorate.cli.common.tls_options import TlsFiles, tls_options
 from quorate.cli.importing import from_backup
 from quorate.cli.importing.copier import SYSTEM, Copier, Tally, first_error
 from quorate.cli.importing.kinds import class_of
 from quorate.cli.importing.omissions import Omission, advice
-from quorate.cli.options import FILE, json_option
-from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import EventKind, NoAuth, Unsupported, Watch, connect
+from quorate.client.config.hosts import read_hosts
+from quorate.client.config.settings import DEFAULT_SERVERS
 from quorate.client.errors import shown_path
-from quorate.client.hosts import read_hosts
-from quorate.client.settings import DEFAULT_SERVERS
 from quorate.errors import OutcomeUnknown, QuorateError, Refused, UsageError
 
 POLL_SECONDS = 10.0

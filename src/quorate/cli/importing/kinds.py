@@ -11,8 +11,8 @@ from contextlib import suppress
 from typing import Final
 
 from quorate.client import Client, Unsupported, Znode
-from quorate.client.address import encode_path
-from quorate.client.core import calls
+from quorate.client.config.address import encode_path
+from quorate.client.core.recipes import calls
 from quorate.client.core.requests import Request, raw_body
 from quorate.errors import Refused, UsageError
 from quorate.objects.wire import DESCRIBE, RESULT

@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 from quorate.client import AclEntry, NoAuth, Permission
 from quorate.client.values import LOAN_BEGIN, LOAN_END, without_loan
-from quorate.tree.acl import is_named
+from quorate.tree.access.acl import is_named
 
 Entries: TypeAlias = tuple[AclEntry, ...]
 

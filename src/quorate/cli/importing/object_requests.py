@@ -9,8 +9,8 @@ from functools import partial
 from quorate.cli.importing.choices import Object
 from quorate.cli.importing.loans import Entries
 from quorate.client import Client, InvalidAcl, Unsupported
-from quorate.client.core import calls
 from quorate.client.core.put_off import PAUSE_MAX_MS, PAUSE_MIN_MS
+from quorate.client.core.recipes import calls
 from quorate.client.core.requests import Request, encode_acl
 from quorate.errors import CallFailed, UsageError
 from quorate.objects.imported import Saved, encode_import

@@ -25,12 +25,12 @@ from quorate.protocol.groups import TransactionId
 from quorate.protocol.shards import OWN_GROUP, ShardMap, is_within
 from quorate.replication.snapshots import split_header
 from quorate.storage.backup import read_backup
-from quorate.tree.acl import Acl
-from quorate.tree.group.commit import finish_in_backup
-from quorate.tree.group.moves import overlap
+from quorate.tree.access.acl import Acl
+from quorate.tree.groups.commit import finish_in_backup
+from quorate.tree.groups.moves import overlap
 from quorate.tree.state import State
+from quorate.tree.store.znode import ObjectZnode, Znode
 from quorate.tree.tree import Tree
-from quorate.tree.znode import ObjectZnode, Znode
 
 
 @dataclass(slots=True)

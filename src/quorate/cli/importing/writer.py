@@ -34,7 +34,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.jute import INT, LONG
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_OWNER, OpCode
-from quorate.tree.znode import RECIPE_OWNER, has_ttl, next_version
+from quorate.tree.store.znode import RECIPE_OWNER, has_ttl, next_version
 
 CREATED: Final = "created"
 OVERWRITTEN: Final = "overwritten"

@@ -8,13 +8,13 @@ from typing import Final
 
 import click
 
-from quorate.cli.client_options import auth_option, servers_option
+from quorate.cli.common.client_options import auth_option, servers_option
+from quorate.cli.common.options import EXIT_AT_RISK, json_option, print_json
+from quorate.cli.common.tls_options import TlsFiles, tls_options
 from quorate.cli.jobs.search import Job, Search, read_job
 from quorate.cli.jobs.show import show_history, show_jobs
-from quorate.cli.options import EXIT_AT_RISK, json_option, print_json
-from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Client, connect
-from quorate.client.address import encode_path
+from quorate.client.config.address import encode_path
 from quorate.errors import OutcomeUnknown
 from quorate.printable import printable
 from quorate.protocol import job_record, job_status

@@ -11,7 +11,7 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 from quorate.client import Client, NoAuth, NoNode
-from quorate.client.address import join
+from quorate.client.config.address import join
 from quorate.protocol import job_record, job_status
 from quorate.protocol.recipe_layout import EXCLUSIVE, queue
 

@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from quorate.cli.columns import Cell, Painted, format_table, print_table
+from quorate.cli.common.columns import Cell, Painted, format_table, print_table
 from quorate.cli.jobs.search import Job, Search
 from quorate.printable import printable
 from quorate.protocol import job_status

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from quorate.cli.ask import read_page
+from quorate.cli.common.ask import read_page
 from quorate.cli.kubernetes.plan import REPLICAS_ANNOTATION, SIZES, Nodes, Pod
 from quorate.errors import QuorateError, UsageError
 

@@ -13,9 +13,11 @@ from time import monotonic, sleep
 
 import click
 
-from quorate.cli.ask import read_page
 from quorate.cli.cluster.api import Cluster
 from quorate.cli.cluster.view import Page, report_age_seconds
+from quorate.cli.common.ask import read_page
+from quorate.cli.common.options import FILE
+from quorate.cli.common.tls_options import TlsFiles
 from quorate.cli.kubernetes import machines
 from quorate.cli.kubernetes.api import (
     ADMIN_PORT,
@@ -28,8 +30,6 @@ from quorate.cli.kubernetes.api import (
     uses_tls,
 )
 from quorate.cli.kubernetes.plan import Nodes, Step, next_step, waiting
-from quorate.cli.options import FILE
-from quorate.cli.tls_options import TlsFiles
 from quorate.errors import NoQuorum, QuorateError
 from quorate.machines.records import GROUP_PORTS
 from quorate.node.admin.tokens import read_tokens

@@ -13,10 +13,10 @@ from typing import Any
 
 import click
 
+from quorate.cli.common.live import Live
+from quorate.cli.common.options import FILE
 from quorate.cli.learn import terminal
 from quorate.cli.learn.prompt import Prompt
-from quorate.cli.live import Live
-from quorate.cli.options import FILE
 from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
 from quorate.lab.lessons.catalogue import LESSONS, lesson_named

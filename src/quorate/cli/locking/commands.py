@@ -13,11 +13,11 @@ from typing import Any, Final, NoReturn
 
 import click
 
-from quorate.cli.client_options import auth_option, servers_option
+from quorate.cli.common.client_options import auth_option, servers_option
+from quorate.cli.common.options import read_duration_ms
+from quorate.cli.common.tls_options import tls_options
 from quorate.cli.locking.inheritance import refusal
 from quorate.cli.locking.turns import Options, run, warn
-from quorate.cli.options import read_duration_ms
-from quorate.cli.tls_options import tls_options
 from quorate.client.naming import keyed
 from quorate.errors import QuorateError, UsageError
 from quorate.node.settings.units import parse_duration_ms

@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.cli.locking import periods, processes
 from quorate.client import Client, Contender, Hold, Lock, LockBusy, QuotaExceeded, TimedOut
-from quorate.client.address import join
+from quorate.client.config.address import join
 from quorate.client.recipes.follow import get_or_none
 from quorate.client.values import acl_for_contenders
 from quorate.errors import QuorateError

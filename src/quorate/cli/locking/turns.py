@@ -16,10 +16,10 @@ from typing import Any, Final, NoReturn
 
 import click
 
+from quorate.cli.common.tls_options import TlsFiles
 from quorate.cli.locking.job import Ending, Job
 from quorate.cli.locking.once import OncePer, Skipped
 from quorate.cli.locking.processes import now_ms
-from quorate.cli.tls_options import TlsFiles
 from quorate.client import AuthFailed, Client, Hold, Lock, LockBusy, Unreachable, connect
 from quorate.client.naming import own_note
 from quorate.errors import QuorateError, UsageError

@@ -8,14 +8,14 @@ from typing import Any
 
 import click
 
-from quorate.cli.columns import print_table
-from quorate.cli.options import DIRECTORY, FILE, json_option, print_json
+from quorate.cli.common.columns import print_table
+from quorate.cli.common.options import DIRECTORY, FILE, json_option, print_json
 from quorate.cli.snapshot.past import Past, class_options, format_date, read_until, reading
 from quorate.errors import UsageError
 from quorate.printable import printable
 from quorate.recording.rewind import Base, Rewind, Until
-from quorate.service.audit_trail import describe_identities
-from quorate.service.change_search import (
+from quorate.service.monitoring.audit_trail import describe_identities
+from quorate.service.monitoring.change_search import (
     DELETED,
     HARMFUL,
     Findings,

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import click
 
+from quorate.cli.common.options import DIRECTORY, json_option, print_json
 from quorate.cli.log import find, show
-from quorate.cli.options import DIRECTORY, json_option, print_json
 from quorate.storage.inspection import Inspection, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk
 

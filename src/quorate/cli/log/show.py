@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from quorate.cli.columns import print_table
+from quorate.cli.common.columns import print_table
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.registry import describe_hard_state
 from quorate.printable import printable_lines

@@ -11,15 +11,15 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.columns import Painted, print_table
-from quorate.cli.live import Live
-from quorate.cli.options import FILE, json_option, print_json
+from quorate.cli.common.columns import Painted, print_table
+from quorate.cli.common.live import Live
+from quorate.cli.common.options import FILE, json_option, print_json
 from quorate.cli.replay.page import PageObserver, first_shown_us
 from quorate.cli.replay.text import Trace, date, describe_failure
 from quorate.compiling import sources
 from quorate.errors import UsageError
-from quorate.node.classes.kept_code import KeptClasses
-from quorate.node.classes.released import find_for_offered
+from quorate.node.objects.kept_code import KeptClasses
+from quorate.node.objects.released import find_for_offered
 from quorate.node.settings.units import parse_duration_ms
 from quorate.objects.loading import load_classes
 from quorate.printable import printable

@@ -16,13 +16,13 @@ from io import TextIOWrapper
 
 import click
 
-from quorate.cli.client_options import auth_option, servers_option
-from quorate.cli.options import exit_if_unknown
+from quorate.cli.common.client_options import auth_option, servers_option
+from quorate.cli.common.options import exit_if_unknown
+from quorate.cli.common.tls_options import TlsFiles, tls_options
 from quorate.cli.shell import objects, reading, writing
 from quorate.cli.shell.access import may_hold_password
 from quorate.cli.shell.lines import read_lines, split_words
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
-from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import sync
 from quorate.errors import QuorateError, UsageError
 

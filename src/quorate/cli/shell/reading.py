@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import click
 
-from quorate.cli.columns import print_table
+from quorate.cli.common.columns import print_table
 from quorate.cli.shell.access import format_entry
 from quorate.cli.shell.objects import object_in
 from quorate.cli.shell.shell import Shell, data_for_json, describe

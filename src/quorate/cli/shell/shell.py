@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import click
 
-from quorate.cli.options import print_json
+from quorate.cli.common.options import print_json
 from quorate.client import Stat, sync
 from quorate.printable import printable_lines
 

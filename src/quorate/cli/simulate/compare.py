@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from quorate.cli.columns import print_table
-from quorate.cli.live import Live
-from quorate.cli.options import json_option, print_json
+from quorate.cli.common.columns import print_table
+from quorate.cli.common.live import Live
+from quorate.cli.common.options import json_option, print_json
 from quorate.lab.lessons.engine_costs import Figures, each_figure
 
 _NUMBERS = ("writes", "messages", "bytes", "syncs", "elections", "recovery")

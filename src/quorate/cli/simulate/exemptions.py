@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 import click
 
-from quorate.cli.columns import print_table
+from quorate.cli.common.columns import print_table
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.run import Outcome
 

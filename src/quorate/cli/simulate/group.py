@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import click
 
-from quorate.cli.options import InOrder
+from quorate.cli.common.options import InOrder
 from quorate.cli.simulate import compare, lists, machines, mutants, run, scenarios, situations
 
 _HELP = """Run quorate's own code on simulated clusters under faults, from seeds.

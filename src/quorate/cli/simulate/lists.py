@@ -8,8 +8,8 @@ from importlib import import_module
 
 import click
 
-from quorate.cli.columns import print_table
-from quorate.cli.options import json_option, print_json
+from quorate.cli.common.columns import print_table
+from quorate.cli.common.options import json_option, print_json
 from quorate.lab.simulation.faults.actions import ACTIONS, method_name, usage
 from quorate.lab.simulation.faults.plan import KINDS, PLOT_KINDS
 from quorate.lab.simulation.faults.plots import claim

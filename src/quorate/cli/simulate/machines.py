@@ -6,8 +6,8 @@ from contextlib import closing
 
 import click
 
-from quorate.cli.live import Live
-from quorate.cli.options import json_option, print_json
+from quorate.cli.common.live import Live
+from quorate.cli.common.options import json_option, print_json
 from quorate.lab.campaigns.pool import cores, in_interpreters
 from quorate.lab.simulation.machines.trials import run_seed
 from quorate.lab.simulation.properties import Violation

@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
-from quorate.cli.columns import print_table
-from quorate.cli.live import Live
-from quorate.cli.options import json_option, naming, print_json
+from quorate.cli.common.columns import print_table
+from quorate.cli.common.live import Live
+from quorate.cli.common.options import json_option, naming, print_json
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.compiling.sources import reexec_with_sources

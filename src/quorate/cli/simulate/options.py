@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from quorate.cli.options import naming
+from quorate.cli.common.options import naming
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import UsageError
 from quorate.lab.simulation.faults.plan import AMBUSH, MEMBERSHIP, ScenarioOptions, parse_kinds

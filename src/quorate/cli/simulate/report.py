@@ -15,8 +15,8 @@ from typing import Any
 from zlib import crc32
 
 import quorate
-from quorate.cli.columns import print_table
-from quorate.cli.live import bar
+from quorate.cli.common.columns import print_table
+from quorate.cli.common.live import bar
 from quorate.cli.simulate import exemptions, situations
 from quorate.lab.campaigns.trial import Failure, Verdict
 from quorate.lab.simulation.run import Outcome

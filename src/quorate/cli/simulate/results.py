@@ -10,8 +10,8 @@ from typing import Any
 
 import click
 
-from quorate.cli.options import print_json
-from quorate.cli.progress import Progress
+from quorate.cli.common.options import print_json
+from quorate.cli.common.progress import Progress
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.cli.simulate.report import (

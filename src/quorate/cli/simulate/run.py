@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from quorate.cli.options import DIRECTORY, json_option
+from quorate.cli.common.options import DIRECTORY, json_option
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.cli.simulate.places import workers_at

@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from quorate.cli.live import Live
-from quorate.cli.options import FILE, json_option, print_json
+from quorate.cli.common.live import Live
+from quorate.cli.common.options import FILE, json_option, print_json
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.cli.simulate.report import (

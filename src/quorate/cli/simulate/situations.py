@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
-from quorate.cli.columns import print_table
-from quorate.cli.options import json_option, print_json
+from quorate.cli.common.columns import print_table
+from quorate.cli.common.options import json_option, print_json
 from quorate.lab.simulation.run import Outcome
 from quorate.lab.simulation.situations import SITUATIONS, Situation
 from quorate.lab.simulation.workloads.catalogue import workload_names

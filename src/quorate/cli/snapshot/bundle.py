@@ -13,7 +13,7 @@ from quorate.errors import BadInput
 from quorate.printable import printable
 from quorate.replication.snapshots import split_header
 from quorate.storage.backup import BackupHead, read_backup
-from quorate.tree.restore import verify_blocks
+from quorate.tree.store.restore import verify_blocks
 
 MANIFEST = "groups.json"
 LACK_REMEDY = "Restore that from an earlier backup with --alone, or write it off"

@@ -26,7 +26,7 @@ from quorate.errors import BadInput, UsageError
 from quorate.platforms import sync, sync_path
 from quorate.replication.snapshots import split_header, split_withheld
 from quorate.storage.backup import STALE, BackupHead, read_backup, write_backup
-from quorate.tree.restore import verify_blocks
+from quorate.tree.store.restore import verify_blocks
 
 _DATED = re.compile(r"quorate-\d{8}T\d{6}\.\d{3}Z-[0-9a-f]{8}(-stale)?\.backup")
 _PART = re.compile(rf"\.{_DATED.pattern}\.\w+\.part")

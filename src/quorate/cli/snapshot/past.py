@@ -12,14 +12,14 @@ from typing import Any
 
 import click
 
-from quorate.cli.live import bar
-from quorate.cli.options import naming
-from quorate.cli.progress import Progress
+from quorate.cli.common.live import bar
+from quorate.cli.common.options import naming
+from quorate.cli.common.progress import Progress
 from quorate.cli.snapshot import bundle
 from quorate.consensus.entry import ANY_INDEX, Entry
 from quorate.errors import CorruptData, StorageError, UsageError
-from quorate.node.classes.environment import Environment
-from quorate.node.classes.kept_code import KeptClasses
+from quorate.node.objects.environment import Environment
+from quorate.node.objects.kept_code import KeptClasses
 from quorate.node.settings.object_settings import parse_classes, parse_skipped_calls
 from quorate.objects.host import Host
 from quorate.recording.rewind import BEGINNING, Base, Rewind, Until, base_of, commit_in

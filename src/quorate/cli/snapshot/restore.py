@@ -9,13 +9,13 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.new_directory import (
+from quorate.cli.common.new_directory import (
     about_the_wait,
     describe_member,
     make_directory,
     member_options,
 )
-from quorate.cli.options import DIRECTORY, FILE
+from quorate.cli.common.options import DIRECTORY, FILE
 from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import verify, with_data
 from quorate.errors import UsageError
@@ -25,10 +25,10 @@ from quorate.replication.snapshots import encode_header, split_header
 from quorate.replication.stored_incarnations import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.transplant import NewDirectory, Source
-from quorate.tree.group.ledger import Committed
-from quorate.tree.group.reconciling import doubt_restore_alone
-from quorate.tree.group.revival import revive
-from quorate.tree.restore import has_policy
+from quorate.tree.groups.ledger import Committed
+from quorate.tree.groups.reconciling import doubt_restore_alone
+from quorate.tree.groups.revival import revive
+from quorate.tree.store.restore import has_policy
 from quorate.tree.tree import Tree
 
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.

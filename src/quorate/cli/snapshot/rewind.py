@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.options import DIRECTORY, FILE, json_option, print_json
+from quorate.cli.common.options import DIRECTORY, FILE, json_option, print_json
 from quorate.cli.snapshot import files
 from quorate.cli.snapshot.past import (
     Past,

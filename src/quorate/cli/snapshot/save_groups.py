@@ -1,4 +1,4 @@
-"""``quorate snapshot save`` for groups: one node of each, at one cut (``tree/group/backup.py``)."""
+"""``quorate snapshot save`` for groups: a node of each, at one cut (``tree/groups/backup.py``)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, UsageError
 from quorate.protocol.cuts import GAP_FACTOR, SHORT_WAIT_MS, WAIT_MS_MAX, wait_to_cover
 from quorate.storage.backup import FRESH, STALE, BackupHead, write_backup
-from quorate.tree.cuts import wait_ms_max
+from quorate.tree.cuts.cuts import wait_ms_max
 
 _TRIES = 20
 _HEADROOM = 1_000

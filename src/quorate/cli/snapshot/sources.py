@@ -15,8 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-from quorate.cli.ask import NotSent, dial, read_page
 from quorate.cli.cluster.api import Cluster
+from quorate.cli.common.ask import NotSent, dial, read_page
 from quorate.cluster.addresses import Address, parse_address
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, NoQuorum, UsageError

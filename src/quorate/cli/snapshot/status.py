@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from quorate.cli.options import FILE, json_option, print_json
+from quorate.cli.common.options import FILE, json_option, print_json
 from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import with_data
 from quorate.consensus.configuration import Configuration

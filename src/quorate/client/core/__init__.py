@@ -5,11 +5,10 @@ Read the files in this order. None imports a later one, not even for a type.
     requests    requests, frames, host_selector, sasl, login, numbering, in_doubt_writes, lease
     pipeline    put_off, traffic
     services    session_state, watching, one_shot_watches, made_paths, access, timetable, lookout
-    recipes     participant, contender, sweeper, parties, calls, cache
-    jobs        agenda, cluster_date, job_share, job_term, job
+    recipes     recipes/, jobs/
     session     lease_keeper, participants, effects, session
     above it    shortcut, rehearsal, draft, cuts, rotation, batches, feed
-    packages    routing/, merging/, actors/
+    packages    groups/, merging/, actors/
 
 Other code reads a part's attributes, and calls its methods to change them:
 

@@ -49,7 +49,7 @@ def in_view[T](cut: Cut, read: Request[T]) -> Request[T]:
 
 
 def of_all_groups(max_age_ms: int, due_ms: int | None) -> Request[Cut]:
-    """Build a request for a cut of all groups; the router answers it (``routing/cutter.py``)."""
+    """Build a request for a cut of all groups; the router answers it (``groups/cutter.py``)."""
     request: Request[Any] = turn(NO_FLOOR, min(max_age_ms, AGE_MS_MAX))
     request.due_ms = due_ms
     return request

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.login import Login
-from quorate.client.core.participant import Participant
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import Inbox
 from quorate.client.values import State

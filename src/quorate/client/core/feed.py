@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from quorate.client.core import requests
 from quorate.client.core.batches import decode_batches, format_cursor, parse_cursor
-from quorate.client.core.participant import TRANSIENT
+from quorate.client.core.recipes.participant import TRANSIENT
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import Inbox
 from quorate.client.errors import AuthFailed, QuotaExceeded, Unsupported, where_of

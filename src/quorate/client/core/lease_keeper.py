@@ -8,8 +8,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.requests import Request, internal
 from quorate.client.core.session_state import SessionState
 from quorate.client.core.traffic import Traffic

@@ -15,15 +15,15 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.lookout import Lookout
 from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.one_shot_watches import OneShotWatches, parents_of_deleted
-from quorate.client.core.participant import RETRY_MS, Participant, Steps
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import RETRY_MS, Participant, Steps
+from quorate.client.core.recipes.sweeper import Sweeper
 from quorate.client.core.requests import Request, Submit
 from quorate.client.core.session_state import SessionState
-from quorate.client.core.sweeper import Sweeper
 from quorate.client.core.timetable import Timetable
 from quorate.client.core.traffic import Traffic
 from quorate.client.errors import ClientClosed, Moved, NodeExists, NoNode

@@ -16,8 +16,8 @@ from __future__ import annotations
 
 from typing import Any, Final, cast
 
-from quorate.client.core.contender import Changes, ContenderCore
-from quorate.client.core.participant import Participant
+from quorate.client.core.recipes.contender import Changes, ContenderCore
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Position, Shortcut
 from quorate.protocol.jute import INT, encode_buffer

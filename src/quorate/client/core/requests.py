@@ -96,7 +96,7 @@ class Future(Protocol):
 
 
 class Callee(Protocol):
-    """The object and class that a command goes to; ``calls.py`` documents these."""
+    """The object and class that a command goes to; ``recipes/calls.py`` documents these."""
 
     def make_parents(self) -> list[Request[Any]]: ...
     def ask_for_class(

@@ -27,8 +27,8 @@ from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.login import Login, Refusals
 from quorate.client.core.one_shot_watches import OneShotWatches
-from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.requests import Origin, Request, internal
 from quorate.client.core.sasl import prove
 from quorate.client.core.session_state import RouterHooks, SessionState

@@ -20,7 +20,7 @@ from quorate.protocol.shards import Layout
 
 
 class RouterHooks(SendHooks, Protocol):
-    """What a session reports to its router. ``routing/siblings.py`` documents the members."""
+    """What a session reports to its router. ``groups/siblings.py`` documents the members."""
 
     group: int
     opened_ms: int

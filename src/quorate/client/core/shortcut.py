@@ -17,8 +17,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.one_shot_watches import parents_of_deleted
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import MALFORMED, XID_MAX

@@ -92,7 +92,7 @@ class LoginRequired(Exception):
 
 
 class SendHooks(Protocol):
-    """Lets a router insert requests ahead of others. ``routing/siblings.py`` documents these."""
+    """Lets a router insert requests ahead of others. ``groups/siblings.py`` documents these."""
 
     def before_read(self, request: Request[Any]) -> None: ...
     def before_ephemeral(self) -> None: ...

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.client.address import Duration, from_timedelta
-from quorate.client.core.parties import PartyCore
+from quorate.client.config.address import Duration, from_timedelta
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.engine import Engine
 
 

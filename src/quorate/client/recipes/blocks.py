@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
 from quorate.client.caller import Interruption, current
-from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.engine import Engine
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, shown_path
-from quorate.client.pairing import Exit, Pairing
+from quorate.client.hooks.pairing import Exit, Pairing
+from quorate.client.hooks.statements import Statement, watched_exit
 from quorate.client.recipes.hold import Hold
-from quorate.client.statements import Statement, watched_exit
 from quorate.errors import UsageError
 
 H = TypeVar("H", bound=Hold | None)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from quorate.client.address import Duration
 from quorate.client.caller import checked_work
+from quorate.client.config.address import Duration
 from quorate.client.engine import Engine
 from quorate.client.errors import (
     ClientClosed,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Self
 
-from quorate.client.address import Duration
+from quorate.client.config.address import Duration
 from quorate.client.engine import Engine
 from quorate.client.errors import AuthFailed, ClientClosed, NoNode, Overloaded, Unreachable
 from quorate.client.values import Contender, Znode

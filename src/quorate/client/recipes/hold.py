@@ -5,8 +5,8 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable
 
-from quorate.client.address import Duration
-from quorate.client.core.contender import ContenderCore
+from quorate.client.config.address import Duration
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.engine import Engine
 from quorate.client.lock_spans import HoldSpan
 from quorate.errors import UsageError

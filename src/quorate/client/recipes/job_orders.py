@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from quorate.client.address import Duration, join
+from quorate.client.config.address import Duration, join
 from quorate.client.engine import Engine
 from quorate.client.errors import NodeExists, NoNode, Refused, shown_path
 from quorate.client.recipes.follow import get_or_none

@@ -10,9 +10,9 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
 from quorate.client import tracing
-from quorate.client.address import Duration, join
 from quorate.client.caller import check_decorated, checked_work
-from quorate.client.core.contender import ContenderCore
+from quorate.client.config.address import Duration, join
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.session import session_of
 from quorate.client.driver import abandoning
 from quorate.client.engine import Engine
@@ -26,12 +26,12 @@ from quorate.client.errors import (
     Unreachable,
     shown_path,
 )
+from quorate.client.hooks.pairing import JOB_CONTENDER
+from quorate.client.hooks.statements import Statement, entering
 from quorate.client.lock_spans import HoldSpan, kind_of
-from quorate.client.pairing import JOB_CONTENDER
 from quorate.client.recipes.blocks import Blocks
 from quorate.client.recipes.follow import read_queue
 from quorate.client.recipes.hold import Hold
-from quorate.client.statements import Statement, entering
 from quorate.client.values import Contender
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol import recipe_layout as layout

@@ -6,9 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
-from quorate.client.address import Duration, encode_path
-from quorate.client.core import calls, requests
+from quorate.client.config.address import Duration, encode_path
+from quorate.client.core import requests
 from quorate.client.core.put_off import PAUSE_MIN_MS, next_pause_ms
+from quorate.client.core.recipes import calls
 from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
 from quorate.client.values import OPEN_ACL, AclEntry, State

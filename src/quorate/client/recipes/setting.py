@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
-from quorate.client.address import Duration, encode_path
+from quorate.client.config.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.engine import Engine

@@ -6,7 +6,7 @@ import inspect
 import threading
 
 from quorate.client.driver import abandoning
-from quorate.client.statements import Action
+from quorate.client.hooks.statements import Action
 from quorate.client.sync.recipes.hold import Hold
 from quorate.errors import UsageError
 

@@ -24,19 +24,19 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.client import feed_host
-from quorate.client.core.calls import ParkedCall
-from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.feed import FeedCore
-from quorate.client.core.participant import Participant
-from quorate.client.core.parties import PartyCore
+from quorate.client.core.recipes.calls import ParkedCall
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.driver import FORKED, OPEN_ALREADY, Driver, Loop
 from quorate.client.environment import Environment
 from quorate.client.errors import ClientClosed
-from quorate.client.statements import NOTHING, Action
+from quorate.client.hooks.statements import NOTHING, Action
 from quorate.client.sync.loop_thread import Outcome
 from quorate.client.sync.opening import Opening
 from quorate.client.sync.thread_driver import ThreadDriver
@@ -45,8 +45,8 @@ from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.late_imports import late_import
 
 if TYPE_CHECKING:
+    from quorate.client.core.groups.router import Router
     from quorate.client.core.merging.replica import ReplicaCore
-    from quorate.client.core.routing.router import Router
 
 T = TypeVar("T")
 

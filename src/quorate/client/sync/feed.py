@@ -6,7 +6,7 @@ from __future__ import annotations
 import weakref
 from typing import Self
 
-from quorate.client.address import Duration
+from quorate.client.config.address import Duration
 from quorate.client.core.feed import FeedCore
 from quorate.client.errors import ClientClosed
 from quorate.client.sync.engine import Engine

@@ -44,7 +44,7 @@ from types import BuiltinFunctionType
 from typing import Any, Final, TypeVar
 
 from quorate.client.clock import now_ms
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.rehearsal import Rehearsal, after_release, may_rehearse
 from quorate.client.core.requests import Request
 from quorate.client.core.shortcut import Position, Shortcut

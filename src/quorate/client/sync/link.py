@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from quorate.client.config.tls import why_refused
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.dialling import (
     CLOSED_BY_NODE,
@@ -29,7 +30,6 @@ from quorate.client.dialling import (
 from quorate.client.driver import Owner
 from quorate.client.sync.loop_thread import Call, Future, LoopThread, Task
 from quorate.client.sync.wires import Progress, TlsWire, Wire
-from quorate.client.tls import why_refused
 from quorate.errors import QuorateError
 from quorate.platforms import IS_POSIX
 from quorate.protocol.extensions import SocketAddress

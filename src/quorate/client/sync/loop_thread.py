@@ -23,8 +23,8 @@ from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar
 
 from quorate.client.errors import ClientClosed
+from quorate.client.hooks.pairing import JOB_CONTENDER
 from quorate.client.log import work_logger
-from quorate.client.pairing import JOB_CONTENDER
 
 T = TypeVar("T")
 Call: TypeAlias = Callable[[], object]

@@ -28,11 +28,11 @@ from typing import Any, Final, TypeVar
 
 from quorate.client.clock import now_ms
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.participant import Participant
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.driver import FORKED
 from quorate.client.errors import ClientClosed
-from quorate.client.pairing import JOB_CONTENDER
+from quorate.client.hooks.pairing import JOB_CONTENDER
 from quorate.client.sync.lane import Lane
 from quorate.client.sync.loop_thread import LoopThread, Outcome, Task
 from quorate.client.sync.thread_driver import ThreadDriver

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
 
-from quorate.client.address import Duration, milliseconds
+from quorate.client.config.address import Duration, milliseconds
 from quorate.client.core import cuts
 from quorate.client.core.cuts import Cut
 from quorate.client.core.requests import Kind, Request

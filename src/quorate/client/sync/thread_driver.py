@@ -3,7 +3,7 @@
 While no request is outstanding, this thread lends the socket to calling threads (``lane.py``), and
 takes it back before it does anything else. It does not poll the socket while they use it, or every
 reply would wake it. Instead it checks at intervals whether the calls have stopped. With groups,
-each group's connection is a lane, and all are lent and taken back together (``routing/bypass.py``).
+each group's connection is a lane, and all are lent and taken back together (``groups/bypass.py``).
 
 Invariant: the router, the cores and the links do not change while a socket is lent.
 """
@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from quorate.client.clock import now_ms
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.participant import Participant
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore
 from quorate.client.core.shortcut import Shortcut
@@ -31,7 +31,7 @@ from quorate.client.sync.wires import Progress
 from quorate.client.values import State
 
 if TYPE_CHECKING:
-    from quorate.client.core.routing.bypass import Bypass
+    from quorate.client.core.groups.bypass import Bypass
 
 _Unfinished: TypeAlias = list[tuple[Lane, Exchange, Progress]]
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import Any, Final, Self, TypeVar
 
-from quorate.client.address import Duration, encode_path, from_timedelta
+from quorate.client.config.address import Duration, encode_path, from_timedelta
 from quorate.client.core import requests
 from quorate.client.core.draft import Draft, Reruns, created_stat, is_doubtful
 from quorate.client.errors import (

@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import Any, Final
 
 from quorate.actors.serving import Worker
-from quorate.client.actor_handles import Stub
-from quorate.client.actor_host import DriverHost
+from quorate.client.actors.handles import Stub
+from quorate.client.actors.host import DriverHost
 from quorate.client.errors import TimedOut
 from quorate.errors import OutcomeUnknown
 from quorate.lab.mutants.mutant import Group

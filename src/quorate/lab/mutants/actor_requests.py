@@ -11,7 +11,7 @@ from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
 from quorate.actors.core.method_run import MethodRun, Outcome
 from quorate.actors.core.wakeups import WakeupSchedule
-from quorate.client.actor_host import DriverHost
+from quorate.client.actors.host import DriverHost
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.message import Message
 from quorate.lab.mutants.actors import save_apart

@@ -24,7 +24,7 @@ from quorate.actors.core.peer import Peer
 from quorate.actors.core.record import ABSENT, CachedRecord
 from quorate.actors.core.worker import WorkerCore
 from quorate.actors.live_object import LiveObject
-from quorate.client.actor_handles import Stub
+from quorate.client.actors.handles import Stub
 from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.actors.store import Store
 from quorate.client.core.actors.wire import Change, Status

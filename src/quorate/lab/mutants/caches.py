@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.client.core import requests
-from quorate.client.core.cache import CacheCore, Copy, Writer
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.cache import CacheCore, Copy, Writer
+from quorate.client.core.recipes.participant import Stage
 from quorate.lab.mutants.mutant import Group
 
 GROUP = Group("caches", workload="caches", faults=("none",))

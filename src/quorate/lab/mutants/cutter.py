@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.client.core.routing import cutter
+from quorate.client.core.groups import cutter
 from quorate.lab.mutants.mutant import Group, replacing
 from quorate.lab.simulation.model.clocks import VirtualClock
-from quorate.tree.group.cut_turns import CutTurns
+from quorate.tree.groups.cut_turns import CutTurns
 
 GROUP = Group("taking a cut", workload="snapshots", faults=("none",))
 _SOURCE: Final = "documentation: groups"

@@ -8,11 +8,12 @@ from quorate.client.core.feed import FeedCore
 from quorate.client.feed import Feed
 from quorate.lab.mutants.mutant import Group, overriding
 from quorate.protocol import feeds as wire
-from quorate.tree import feed_pages, tree, watch_events
-from quorate.tree.feed_pages import Load, Sight
-from quorate.tree.feed_ring import Change, Ring
-from quorate.tree.feeds import Feeds, _Reader
-from quorate.tree.watch_events import DeferredWatches, EventSink
+from quorate.tree import tree
+from quorate.tree.watching import feed_pages, watch_events
+from quorate.tree.watching.feed_pages import Load, Sight
+from quorate.tree.watching.feed_ring import Change, Ring
+from quorate.tree.watching.feeds import Feeds, _Reader
+from quorate.tree.watching.watch_events import DeferredWatches, EventSink
 
 GROUP = Group("feeds", workload="feeds", faults=("none",))
 IN_GROUPS = Group("feeds in groups", workload="feeds-in-groups", faults=("none",))

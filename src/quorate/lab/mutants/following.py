@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.routing.claims import Claims
+from quorate.client.core.groups.claims import Claims
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.lab.mutants.mutant import Group
 from quorate.protocol.groups import Presence
-from quorate.tree.group import adoption
+from quorate.tree.groups import adoption
 
 GROUP = Group("moving locks", workload="moving-locks")
 _SOURCE: Final = "documentation: groups"

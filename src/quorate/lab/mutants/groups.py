@@ -9,18 +9,18 @@ from collections.abc import Generator
 from typing import Any, Final
 
 from quorate.client.core import draft, requests
-from quorate.client.core.routing import commit as client_commit
-from quorate.client.core.routing.dispatch import Dispatch
-from quorate.client.core.routing.sessions import Sessions
-from quorate.client.core.routing.siblings import Sibling
-from quorate.client.core.routing.supervisor import Supervisor
+from quorate.client.core.groups import commit as client_commit
+from quorate.client.core.groups.dispatch import Dispatch
+from quorate.client.core.groups.sessions import Sessions
+from quorate.client.core.groups.siblings import Sibling
+from quorate.client.core.groups.supervisor import Supervisor
 from quorate.client.values import Znode
 from quorate.lab.mutants.mutant import Group
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.service.parking_state_machine import ParkingStateMachine
-from quorate.tree.group import commit
-from quorate.tree.group import group as tree_group
-from quorate.tree.group.ledger import Ledger
+from quorate.tree.groups import commit
+from quorate.tree.groups import group as tree_group
+from quorate.tree.groups.ledger import Ledger
 from quorate.tree.refused import Misplaced
 
 GROUP = Group("groups", workload="groups")

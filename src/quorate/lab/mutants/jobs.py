@@ -8,12 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.client.core import agenda, job, job_term, requests
-from quorate.client.core.agenda import Agenda
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.job import JobCore
-from quorate.client.core.job_term import Claim, Term
-from quorate.client.core.participant import Steps
+from quorate.client.core import requests
+from quorate.client.core.jobs import agenda, job
+from quorate.client.core.jobs import term as job_term
+from quorate.client.core.jobs.agenda import Agenda
+from quorate.client.core.jobs.job import JobCore
+from quorate.client.core.jobs.term import Claim, Term
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Steps
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
 from quorate.lab.mutants.mutant import Group

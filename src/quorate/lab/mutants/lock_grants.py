@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.lab.mutants.mutant import Group
 from quorate.protocol.lock_grants import GRANTED, Ruling
 from quorate.tree.lock_queue import LockQueue
-from quorate.tree.watches import ClientWatches
+from quorate.tree.watching.watches import ClientWatches
 
 GROUP = Group("lock grants", workload="locks", faults=("none",))
 

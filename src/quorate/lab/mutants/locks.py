@@ -13,14 +13,15 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from quorate.client.core import lease, participant, parties, requests
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core import lease, requests
 from quorate.client.core.lease import Lease
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.one_shot_watches import OneShotWatches
-from quorate.client.core.participant import Participant, Stage, Steps
 from quorate.client.core.participants import Participants
-from quorate.client.core.parties import PartyCore
+from quorate.client.core.recipes import participant, parties
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant, Stage, Steps
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.core.session import SessionCore
 from quorate.client.errors import SessionExpired
 from quorate.client.values import EventKind
@@ -31,8 +32,8 @@ from quorate.protocol.recipe_layout import EXCLUSIVE, PARTY, SHARED, Place, mark
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
 from quorate.service import rare_requests
 from quorate.service.client import Client
-from quorate.service.hangups import CLOSE_FRAME, HangupTimers
-from quorate.service.session_expiry import SessionExpiry
+from quorate.service.sessions.expiry import SessionExpiry
+from quorate.service.sessions.hangups import CLOSE_FRAME, HangupTimers
 from quorate.tree.tree import Tree
 
 GROUP = Group("locks", workload="locks", faults=("none",))

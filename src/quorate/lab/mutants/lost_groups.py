@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.client.core.routing import reconciling as coordinator
+from quorate.client.core.groups import reconciling as coordinator
 from quorate.lab.mutants.mutant import Group
-from quorate.service import group_member
-from quorate.tree.group import caution, reconciling
+from quorate.service.groups import member
+from quorate.tree.groups import loss_guards, reconciling
 
 GROUP = Group("lost groups", workload="lost-groups", faults=("none",))
 _SOURCE: Final = "documentation: groups"
@@ -26,13 +26,13 @@ def recovered_group_serves(*_: Any) -> None:
     """A recovered group serves only when its map is reconciled."""
 
 
-@GROUP.mutant(group_member, "describe_suspicion", _SOURCE)
+@GROUP.mutant(member, "describe_suspicion", _SOURCE)
 def written_off_group_serves(*_: Any) -> str:
     """A node that has heard of a newer map at its start serves no client."""
     return ""
 
 
-@GROUP.mutant(caution, "require_memory", _SOURCE)
+@GROUP.mutant(loss_guards, "require_memory", _SOURCE)
 def empty_group_settles(*_: Any) -> None:
     """A group in doubt tells no outcome, and acknowledges no finish."""
 
@@ -48,7 +48,7 @@ def heir_keeps_its_zxid(*_: Any) -> None:
     """A group that takes over lost paths gives out higher fences than their former owner."""
 
 
-@GROUP.mutant(caution, "keeps_shards", _SOURCE)
+@GROUP.mutant(loss_guards, "keeps_shards", _SOURCE)
 def shard_escapes_the_wait(*_: Any) -> bool:
     """No shard leaves a recovered group while that waits for the old leases."""
     return False

@@ -11,14 +11,14 @@ from quorate.lab.mutants.mutant import Group, replacing
 from quorate.merging.lattices import Max
 from quorate.protocol import merging_rows
 from quorate.protocol.merging import Answer
-from quorate.tree import merging
+from quorate.tree.merging import exchanges
 
 GROUP = Group("merging", workload="merging", faults=("none",))
 
 _SOURCE = "documentation: merging values"
 
 
-@GROUP.mutant(merging, "is_new", _SOURCE)
+@GROUP.mutant(exchanges, "is_new", _SOURCE)
 def applies_a_delta_again(record: bytes, delta: Any) -> bool:
     """The log ignores a delta at or below its replica's number."""
     return bool(record and delta.lines)
@@ -74,7 +74,7 @@ def merges_by_arrival(original: Any, key: bytes, first: bytes, second: bytes) ->
     return (second or first) if key.startswith(b"max ") else original(key, first, second)
 
 
-@GROUP.mutant(merging, "_with_session", _SOURCE)
+@GROUP.mutant(exchanges, "_with_session", _SOURCE)
 def seals_without_waiting(_state: Any, _path: bytes) -> dict[bytes, None]:
     """A seal waits for every open replica."""
     return {}

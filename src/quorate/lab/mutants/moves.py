@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Final
 
-from quorate.client.core.routing import listing
-from quorate.client.core.routing.mover import Mover
+from quorate.client.core.groups import listing
+from quorate.client.core.groups.mover import Mover
 from quorate.lab.mutants.mutant import Group, replacing
-from quorate.tree.group import hand_over, transfer_in, transfer_out
+from quorate.tree.groups import hand_over, transfer_in, transfer_out
 
 GROUP = Group("moves", workload="moves")
 _SOURCE: Final = "documentation: groups"

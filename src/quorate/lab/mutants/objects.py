@@ -11,9 +11,9 @@ import asyncio
 from typing import Any
 from zlib import crc32
 
-from quorate.client.core import calls
 from quorate.client.core.numbering import Numbering
 from quorate.client.core.put_off import PutOff
+from quorate.client.core.recipes import calls
 from quorate.client.driver import Driver
 from quorate.client.recipes.objects import ObjectLink
 from quorate.errors import OutcomeUnknown
@@ -28,14 +28,16 @@ from quorate.objects.stored import StoredInstance
 from quorate.objects.values.layout import Layout
 from quorate.objects.wire import PARKED, WITHDRAWN, pack_call, unpack_call
 from quorate.objects.work import COMMAND
-from quorate.service.class_switches import ClassSwitches
-from quorate.service.object_upkeep import ObjectUpkeep
-from quorate.service.runner_lane import Lane
-from quorate.service.runner_schedule import RunnerSchedule
-from quorate.tree import classes, object_calls, once, parked_calls
+from quorate.service.objects.class_switches import ClassSwitches
+from quorate.service.objects.runner_lane import Lane
+from quorate.service.objects.runner_schedule import RunnerSchedule
+from quorate.service.objects.upkeep import ObjectUpkeep
+from quorate.tree.objects import calls as object_calls
+from quorate.tree.objects import classes, parked_calls
 from quorate.tree.paths import parent_of
+from quorate.tree.sessions import once
 from quorate.tree.state import State
-from quorate.tree.znode import ObjectZnode, Znode, data_of
+from quorate.tree.store.znode import ObjectZnode, Znode, data_of
 
 GROUP = Group("objects", workload="objects", faults=("none",))
 

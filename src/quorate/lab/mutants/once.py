@@ -8,11 +8,11 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.lab.mutants.mutant import Group
-from quorate.tree import once
-from quorate.tree.results import Results
-from quorate.tree.sessions import Session
-from quorate.tree.snapshot import Capture
+from quorate.tree.sessions import once
+from quorate.tree.sessions.results import Results
+from quorate.tree.sessions.sessions import Session
 from quorate.tree.state import State
+from quorate.tree.store.snapshot import Capture
 
 GROUP = Group("exactly once", workload="tree", once=True)
 

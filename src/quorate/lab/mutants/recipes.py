@@ -9,7 +9,7 @@ from quorate.client import client
 from quorate.client.driver import Driver
 from quorate.client.engine import Engine
 from quorate.client.errors import HoldLostMeanwhile, TimedOutBefore
-from quorate.client.job_work import Worker
+from quorate.client.jobs.work import Worker
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.blocks import Blocks
 from quorate.client.recipes.cache import Cache

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.lab.mutants.mutant import Group
-from quorate.tree.group import roster
+from quorate.tree.groups import roster
 
 GROUP = Group("regrouping", workload="regrouping", faults=("none",))
 _SOURCE: Final = "documentation: groups"

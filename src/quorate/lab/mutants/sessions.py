@@ -16,25 +16,26 @@ from typing import Any
 from quorate.lab.mutants.mutant import Group, Patches, overriding, replacing
 from quorate.protocol.connection import FrameKind
 from quorate.replication.state_machine import ApplyContext
-from quorate.service import handshake, service, watch_requests
+from quorate.service import service, watch_requests
 from quorate.service.batch import Expire, Run
 from quorate.service.client import Client
 from quorate.service.connections import Connections
-from quorate.service.handshake import Handshakes
 from quorate.service.server import CoordinationServer
 from quorate.service.service import ClientService
-from quorate.service.session_clock import SessionClock
-from quorate.service.session_expiry import SessionExpiry
-from quorate.service.session_tracker import SessionTracker
+from quorate.service.sessions import handshake
+from quorate.service.sessions.clock import SessionClock
+from quorate.service.sessions.expiry import SessionExpiry
+from quorate.service.sessions.handshake import Handshakes
+from quorate.service.sessions.tracker import SessionTracker
 from quorate.service.state_machine import TreeStateMachine
 from quorate.tree import requests, tree, writes
-from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import Capture
+from quorate.tree.sessions.sessions import Owner, Session
 from quorate.tree.state import State
+from quorate.tree.store.snapshot import Capture
+from quorate.tree.store.znode import Znode
 from quorate.tree.tree import Tree
-from quorate.tree.watch_events import DeferredWatches, EventSink
-from quorate.tree.watches import ClientWatches, Kind
-from quorate.tree.znode import Znode
+from quorate.tree.watching.watch_events import DeferredWatches, EventSink
+from quorate.tree.watching.watches import ClientWatches, Kind
 
 GROUP = Group("sessions", workload="tree")
 _EVENT_XID = b"\xff\xff\xff\xff"

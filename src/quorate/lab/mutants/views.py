@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.client.core.routing import cutter
+from quorate.client.core.groups import cutter
 from quorate.lab.mutants.mutant import Group, Patches
 from quorate.lab.simulation.checks.groups import GroupChecker
-from quorate.tree import cuts, view_reads
-from quorate.tree.commit_wait import CommitWait
-from quorate.tree.views import Views
+from quorate.tree.cuts import cuts, view_reads
+from quorate.tree.cuts.commit_wait import CommitWait
+from quorate.tree.cuts.views import Views
 
 GROUP = Group("views", workload="snapshots")
 _SOURCE: Final = "documentation: groups"

@@ -17,8 +17,8 @@ from quorate.node.admin.search import is_actor_class, small_directories
 from quorate.protocol.actor_layout import ROOT
 from quorate.protocol.actor_status import ClassStatus
 from quorate.protocol.recipe_layout import EXCLUSIVE, queue
+from quorate.tree.store.znode import is_public
 from quorate.tree.tree import Tree
-from quorate.tree.znode import is_public
 
 CLASSES_MAX = 30
 PARTITIONS_MAX = 2_000

@@ -15,8 +15,8 @@ from quorate.node.admin.locks import contended_paths
 from quorate.node.admin.search import small_directories
 from quorate.protocol import job_record, job_status
 from quorate.protocol.recipe_layout import EXCLUSIVE, queue
+from quorate.tree.store.znode import is_public
 from quorate.tree.tree import Tree
-from quorate.tree.znode import is_public
 
 CHILDREN_MAX = 5_000
 JOBS_MAX = 100

@@ -13,8 +13,8 @@ from itertools import chain, islice
 from typing import Any
 
 from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place, queue
+from quorate.tree.store.znode import Znode, is_public
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode, is_public
 
 EPHEMERALS_MAX = 50_000
 CHILDREN_MAX = 5_000

@@ -31,7 +31,7 @@ from quorate.node.admin.places import Places
 from quorate.node.admin.request import AdminRequest, Answer, Page, json_answer
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.prometheus import CONTENT_TYPE
-from quorate.service.status import without_paths
+from quorate.service.monitoring.status import without_paths
 from quorate.transports.failures import NO_TLS_HERE, TLS_RECORD
 
 if TYPE_CHECKING:

@@ -28,7 +28,7 @@ from quorate.protocol.reconciling import describe_shards
 from quorate.service.controls import BackupStep
 from quorate.service.server import CoordinationServer
 from quorate.storage.store import Store
-from quorate.tree.cuts import wait_ms_max
+from quorate.tree.cuts.cuts import wait_ms_max
 
 CHUNK_BYTES = 1 << 20
 BARRIER_SECONDS = 5.0

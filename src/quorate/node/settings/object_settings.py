@@ -31,7 +31,7 @@ def check_sources(classes: tuple[ObjectClass, ...], *directories: Path) -> None:
     A stricter check in a later release must not lock a cluster out of its data.
     """
     for kind in classes:
-        from quorate.node.classes.versions import file_of  # noqa: PLC0415 - only with classes
+        from quorate.node.objects.versions import file_of  # noqa: PLC0415 - only with classes
 
         if not any(map(os.path.exists, (data / CODE_NAME / file_of(kind) for data in directories))):
             kind.check_source()

@@ -5,7 +5,7 @@ live       one object: runs a call, and says what it has changed
 first      the same with the behaviour of release 7f81bcd
 edits      turns the undo journal of a call into a change (``values/changes.py``)
 
-``objects/work.py`` has the messages, and ``node/classes/runner_process.py`` the process.
+``objects/work.py`` has the messages, and ``node/objects/runner_process.py`` the process.
 
 See docs/internals/design.md#runners.
 """

@@ -1,7 +1,8 @@
 """A runner without its process: does work on its own copies of objects, and says what happened.
 
-It tries commands and parked calls in the order of ``tree/object_calls.py`` and
-``tree/parked_calls.py``. Where it guesses that order wrongly, nodes use fewer of its effects.
+It tries commands and parked calls in the order of ``tree/objects/calls.py`` and
+``tree/objects/parked_calls.py``. Where it guesses that order wrongly, nodes use fewer of its
+effects.
 
 An object has one copy for commands, which is ahead of the log, and one for queries, which is not.
 The node says when to load and drop them.

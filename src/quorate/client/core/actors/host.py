@@ -1,4 +1,4 @@
-"""The I/O interfaces of actors' callers and workers; ``client/actor_host.py`` implements them."""
+"""The I/O interfaces of actors' callers and workers; ``client/actors/host.py`` implements them."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 if TYPE_CHECKING:
-    from quorate.client.core.cluster_date import ClusterDate
-    from quorate.client.core.participant import Participant
+    from quorate.client.core.jobs.cluster_date import ClusterDate
+    from quorate.client.core.recipes.participant import Participant
     from quorate.client.core.requests import Request
     from quorate.client.core.watching import WatchInbox
 

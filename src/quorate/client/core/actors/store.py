@@ -14,7 +14,7 @@ from quorate.client.core.actors import identity
 from quorate.client.core.actors.fibers import Steps, Wait
 from quorate.client.core.actors.host import Host
 from quorate.client.core.actors.identity import Description
-from quorate.client.core.participant import RETRY_MS, TRANSIENT, value_of
+from quorate.client.core.recipes.participant import RETRY_MS, TRANSIENT, value_of
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import BadVersion, ClientClosed, Conflict, NoAuth, NodeExists, NoNode

@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from quorate.client.core.merging.replica_data import DELTA_BYTES, ReplicaData
-from quorate.client.core.participant import (
+from quorate.client.core.recipes.participant import (
     PARENT,
     REFUSED_RETRY_MS,
     RETRY_MS,

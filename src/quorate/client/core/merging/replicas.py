@@ -25,7 +25,7 @@ from quorate.protocol.merging import Answer, Delta, encode_deltas
 from quorate.protocol.zookeeper import OpCode
 
 if TYPE_CHECKING:
-    from quorate.client.core.routing.router import Router
+    from quorate.client.core.groups.router import Router
 
 REPEAT_MS: Final = 1_000
 """The interval at which a delta is relayed again, since a node or a peer may have lost it."""

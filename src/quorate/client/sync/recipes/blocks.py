@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeVar
 
-from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, shown_path
-from quorate.client.pairing import Exit, Pairing
-from quorate.client.statements import Statement, watched_exit
+from quorate.client.hooks.pairing import Exit, Pairing
+from quorate.client.hooks.statements import Statement, watched_exit
 from quorate.client.sync.caller import Interruption, current
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold

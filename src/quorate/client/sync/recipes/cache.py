@@ -1,5 +1,8 @@
 # Written by tools/sync_twin.py from client/recipes/cache.py: change that one.
-"""A znode that is read from memory and is never stale. ``core/cache.py`` has the rules."""
+"""A znode that is read from memory and is never stale.
+
+The rules are in ``client/core/recipes/cache.py``.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +11,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from quorate.client.address import Duration, encode_path
 from quorate.client.caching import ADVICE, Caching
-from quorate.client.core.cache import Writer, lock_of
-from quorate.client.core.participant import RETRY_MS, Participant
+from quorate.client.config.address import Duration, encode_path
+from quorate.client.core.recipes.cache import Writer, lock_of
+from quorate.client.core.recipes.participant import RETRY_MS, Participant
 from quorate.client.core.requests import encode_acl
 from quorate.client.driver import CLOCK_CHECK_MS, abandoning
 from quorate.client.errors import (
@@ -23,8 +26,8 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     shown_path,
 )
+from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.races import Races
-from quorate.client.statements import entering, watched_exit
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import resolved

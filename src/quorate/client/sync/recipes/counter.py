@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from quorate.client.address import Duration
+from quorate.client.config.address import Duration
 from quorate.client.errors import shown_path
 from quorate.client.sync.recipes.follow import get_or_none
 from quorate.client.values import AclEntry

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from quorate.client.address import Duration
+from quorate.client.config.address import Duration
 from quorate.client.errors import (
     ClientClosed,
     ConnectionLost,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Self
 
-from quorate.client.address import Duration
+from quorate.client.config.address import Duration
 from quorate.client.errors import AuthFailed, ClientClosed, NoNode, Overloaded, Unreachable
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.watch import Watch

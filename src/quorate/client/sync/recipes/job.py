@@ -1,5 +1,5 @@
 # Written by tools/sync_twin.py from client/recipes/job.py: change that one.
-"""A periodic job that one of several processes runs; see also ``core/job.py``.
+"""A periodic job that one of several processes runs; see also ``client/core/jobs/job.py``.
 
 See docs/guides/jobs.md.
 """
@@ -12,20 +12,20 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Self, get_args
 from weakref import WeakValueDictionary
 
-from quorate.client.address import Duration, encode_path, milliseconds
-from quorate.client.core.agenda import Missed
-from quorate.client.core.job import JobCore
-from quorate.client.core.job_share import JobShare
-from quorate.client.core.participant import Stage
+from quorate.client.config.address import Duration, encode_path, milliseconds
+from quorate.client.core.jobs.agenda import Missed
+from quorate.client.core.jobs.job import JobCore
+from quorate.client.core.jobs.share import JobShare
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.driver import abandoning
 from quorate.client.errors import ClientClosed, QuotaExceeded, shown_path
-from quorate.client.job_work import Work, check_work
+from quorate.client.hooks.statements import Statement, entering, watched_exit
+from quorate.client.jobs.schedule import Schedule
+from quorate.client.jobs.work import Work, check_work
 from quorate.client.placement import core_of
 from quorate.client.run import RunInfo
-from quorate.client.schedule import Schedule
-from quorate.client.statements import Statement, entering, watched_exit
 from quorate.client.sync.engine import Engine
-from quorate.client.sync.job_worker import JobWorker, run_shielded
+from quorate.client.sync.jobs.worker import JobWorker, run_shielded
 from quorate.client.sync.recipes.blocks import is_leaving
 from quorate.client.sync.recipes.job_orders import JobOrders
 from quorate.client.values import AclEntry, State

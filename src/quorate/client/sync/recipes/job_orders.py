@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from quorate.client.address import Duration, join
+from quorate.client.config.address import Duration, join
 from quorate.client.errors import NodeExists, NoNode, Refused, shown_path
 from quorate.client.run import RunInfo, info_of
 from quorate.client.sync.engine import Engine

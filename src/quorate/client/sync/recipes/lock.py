@@ -11,8 +11,8 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
 from quorate.client import tracing
-from quorate.client.address import Duration, join
-from quorate.client.core.contender import ContenderCore
+from quorate.client.config.address import Duration, join
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.session import session_of
 from quorate.client.driver import abandoning
 from quorate.client.errors import (
@@ -25,9 +25,9 @@ from quorate.client.errors import (
     Unreachable,
     shown_path,
 )
+from quorate.client.hooks.pairing import JOB_CONTENDER
+from quorate.client.hooks.statements import Statement, entering
 from quorate.client.lock_spans import HoldSpan, kind_of
-from quorate.client.pairing import JOB_CONTENDER
-from quorate.client.statements import Statement, entering
 from quorate.client.sync.caller import check_decorated, checked_work
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.blocks import Blocks

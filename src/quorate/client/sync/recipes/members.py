@@ -7,13 +7,13 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
 
-from quorate.client.address import Duration, encode_path, join
+from quorate.client.config.address import Duration, encode_path, join
 from quorate.client.core import requests
-from quorate.client.core.parties import MemberCore
+from quorate.client.core.recipes.parties import MemberCore
 from quorate.client.core.watching import ChildrenInbox
 from quorate.client.driver import abandoning
 from quorate.client.errors import NoNode, as_unknown
-from quorate.client.statements import Statement, entering, watched_exit
+from quorate.client.hooks.statements import Statement, entering, watched_exit
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.blocks import is_leaving
 from quorate.client.sync.recipes.follow import Changes, read_queue

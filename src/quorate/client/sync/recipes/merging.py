@@ -15,10 +15,10 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, Self, TypeAlias, cast
 
 from quorate.client import replica_host
-from quorate.client.address import Duration
+from quorate.client.config.address import Duration
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replica_data import BATCH_ROWS
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.driver import abandoning
 from quorate.client.errors import (
     ClientClosed,
@@ -29,7 +29,7 @@ from quorate.client.errors import (
     as_unknown,
     error_of,
 )
-from quorate.client.statements import Statement, entering, watched_exit
+from quorate.client.hooks.statements import Statement, entering, watched_exit
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.blocks import is_leaving
 from quorate.client.sync.recipes.follow import get_or_none

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
-from quorate.client.address import Duration, encode_path
+from quorate.client.config.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.errors import ClientClosed, Overloaded, TimedOut, Unreachable, shown_path

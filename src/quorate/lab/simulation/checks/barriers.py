@@ -11,16 +11,16 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from quorate.client.core.parties import PartyCore
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.properties import safety
 from quorate.protocol.extensions import OWN_SESSION_PREFIX
 from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.protocol.zookeeper import EventType, decode_event
-from quorate.tree.sessions import Owner, Session
+from quorate.tree.sessions.sessions import Owner, Session
 from quorate.tree.tree import Tree
-from quorate.tree.watches import ClientWatches, Kind
+from quorate.tree.watching.watches import ClientWatches, Kind
 
 
 @dataclass(slots=True, eq=False)

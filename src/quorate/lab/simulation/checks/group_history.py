@@ -21,7 +21,7 @@ from quorate.client.core.watching import KINDS
 from quorate.client.values import EventKind
 from quorate.lab.simulation.checks.barriers import Listener
 from quorate.tree.tree import Tree
-from quorate.tree.watches import ClientWatches, Kind
+from quorate.tree.watching.watches import ClientWatches, Kind
 
 ABSENT: Final = "-"
 PRESENT: Final = "+"

@@ -18,7 +18,7 @@ from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.properties import liveness, safety
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.group.group import Group
+from quorate.tree.groups.group import Group
 
 CONFIGURATIONS_MAX: Final = 50_000
 _MODEL: Final = MultiRegister(ABSENT)

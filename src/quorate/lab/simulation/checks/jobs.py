@@ -10,8 +10,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from quorate.client.core.job import JobCore
-from quorate.client.core.job_term import Claim, Term
+from quorate.client.core.jobs.job import JobCore
+from quorate.client.core.jobs.term import Claim, Term
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.model.client_process import ClientProcess
 from quorate.lab.simulation.model.clocks import WALL_ORIGIN_MS

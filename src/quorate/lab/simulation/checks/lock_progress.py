@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Final
 
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.session import CLOSE_TIMEOUT_MS
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from quorate.client import Hold
-from quorate.client.core.contender import ContenderCore
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.errors import ClientClosed, Unreachable
 from quorate.errors import Overloaded
 from quorate.lab.simulation.exemptions import Exemption

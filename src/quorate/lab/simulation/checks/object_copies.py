@@ -22,8 +22,8 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Ran, Run, encode_run, read_runs
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
-from quorate.tree.audits import Audit, hash_of
-from quorate.tree.classes import Switch
+from quorate.tree.objects.audits import Audit, hash_of
+from quorate.tree.objects.classes import Switch
 from quorate.tree.state import State
 from quorate.tree.tree import Tree
 

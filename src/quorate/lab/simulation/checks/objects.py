@@ -13,7 +13,7 @@ from copy import deepcopy
 from dataclasses import dataclass, fields
 from typing import Any, Final, NamedTuple
 
-from quorate.client.core.calls import ParkedCall
+from quorate.client.core.recipes.calls import ParkedCall
 from quorate.errors import NotYet, Refused
 from quorate.lab.simulation.properties import safety
 from quorate.objects.context import HERE
@@ -25,7 +25,7 @@ from quorate.protocol.zookeeper import Permission
 from quorate.replication.log_state import LEVEL_WITH_ORDER
 from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS, Stock, StockV1
 from quorate.tree.state import State
-from quorate.tree.znode import data_of
+from quorate.tree.store.znode import data_of
 
 NAME: Final = b"Stock"
 WAITS: Final = "waits"

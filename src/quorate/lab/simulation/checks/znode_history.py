@@ -20,7 +20,7 @@ from quorate.protocol.zookeeper import STAT, Permission
 from quorate.replication.state_machine import ApplyContext, StateMachine
 from quorate.tree.changes import PathListener
 from quorate.tree.state import State
-from quorate.tree.znode import ObjectZnode, encode_stat
+from quorate.tree.store.znode import ObjectZnode, encode_stat
 
 ANYONE, MEMBER, OPERATOR = "anyone", "member", "operator"
 """Who a client is: nobody in particular, a user that ACLs and grants name, or the superuser."""

@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any, Final, cast
 
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups.procedure import Procedure
+from quorate.client.core.groups.router import Router
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.routing.procedure import Procedure
-from quorate.client.core.routing.router import Router
 from quorate.cluster.addresses import cluster_text
 from quorate.consensus.member_change import MemberRole
 from quorate.lab.simulation.checks.checkers import Checkers

@@ -15,9 +15,9 @@ from typing import Any, Final
 
 from quorate.client.client import Client
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups.router import Router
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.participant import Participant
-from quorate.client.core.routing.router import Router
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.session import SessionCore
 from quorate.client.dialling import CLOSED_BY_NODE
 from quorate.client.driver import Link, Owner

@@ -16,9 +16,9 @@ from functools import partial
 from typing import Final
 
 from quorate.client import Cache
-from quorate.client.core.cache import CacheCore, Writer
-from quorate.client.core.participant import Participant
-from quorate.client.core.participant import Stage as HoldStage
+from quorate.client.core.recipes.cache import CacheCore, Writer
+from quorate.client.core.recipes.participant import Participant
+from quorate.client.core.recipes.participant import Stage as HoldStage
 from quorate.client.values import Znode
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess

@@ -16,11 +16,11 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.client import ClientClosed, NoAuth, Run
-from quorate.client.core.agenda import AHEAD_MAX_MS, Missed
-from quorate.client.core.job import JobCore
-from quorate.client.core.participant import TRANSIENT
-from quorate.client.core.participant import Stage as JobStage
-from quorate.client.schedule import Every
+from quorate.client.core.jobs.agenda import AHEAD_MAX_MS, Missed
+from quorate.client.core.jobs.job import JobCore
+from quorate.client.core.recipes.participant import TRANSIENT
+from quorate.client.core.recipes.participant import Stage as JobStage
+from quorate.client.jobs.schedule import Every
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.lab.simulation.checks.jobs import JobChecker, Work
 from quorate.lab.simulation.faults.draft import MS, SECOND

@@ -18,8 +18,8 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from quorate.client import Hold, HoldLostBefore, HoldLostMeanwhile
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import Stage
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage
 from quorate.lab.simulation.checks.barriers import BarrierChecker
 from quorate.lab.simulation.checks.lock_progress import LockProgressChecker
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 
 from quorate.client import OPEN_ACL, AclEntry, Permission
-from quorate.client.core.parties import PartyCore
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.errors import DidNotHappen, OutcomeUnknown, UsageError
 from quorate.lab.simulation.checks.barriers import Party
 from quorate.lab.simulation.faults.draft import MS

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-from quorate.client.core.participant import Participant
-from quorate.client.core.participant import Stage as ContenderStage
+from quorate.client.core.recipes.participant import Participant
+from quorate.client.core.recipes.participant import Stage as ContenderStage
 from quorate.lab.simulation.checks.barriers import BarrierChecker, Party
 from quorate.lab.simulation.checks.lock_progress import SAMPLE_US, LockProgressChecker
 from quorate.lab.simulation.checks.locks import Attempt

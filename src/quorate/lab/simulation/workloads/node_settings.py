@@ -12,7 +12,7 @@ from quorate.lab.simulation.scenario import RunSettings
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.tree.table import Packing
+from quorate.tree.store.table import Packing
 
 PACKING = Packing(paged_from=0, page_slots=3, unpacked_max=4, hot_zxids=2)
 """So that the few znodes of a run change their form as those of a large tree do."""

@@ -12,7 +12,7 @@ from contextlib import AsyncExitStack, suppress
 from typing import Any, Final
 
 from quorate.client import Refused, Run
-from quorate.client.core.participant import TRANSIENT
+from quorate.client.core.recipes.participant import TRANSIENT
 from quorate.lab.simulation.checks.job_orders import Call, OrderChecker
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep

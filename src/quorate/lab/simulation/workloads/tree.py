@@ -34,8 +34,8 @@ from quorate.lab.simulation.workloads.tree_sessions import SimulatedSession
 from quorate.lab.simulation.workloads.tree_steps import READS, ClientControl, parse_step
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.service.server import ServerSettings
+from quorate.tree.store.znode import Znode
 from quorate.tree.tree import Tree
-from quorate.tree.znode import Znode
 
 CONFIGURATIONS_MAX: Final = 6_000
 """Search budget per path: most need a few hundred; exhausting it takes half a second."""

@@ -16,7 +16,7 @@ from typing import Final
 from quorate.actors.classes import ActorClass
 from quorate.actors.serving import Worker
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.participant import Stage as HoldStage
+from quorate.client.core.recipes.participant import Stage as HoldStage
 from quorate.errors import DidNotHappen, QuorateError, UsageError
 from quorate.lab.simulation.checks.actors import STALL_US, ActorChecker, Order
 from quorate.lab.simulation.faults.draft import MS

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from quorate.actors.serving import Worker, worker
-from quorate.client.actor_host import host_of
+from quorate.client.actors.host import host_of
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.driver import Link, Owner
 from quorate.client.engine import Engine

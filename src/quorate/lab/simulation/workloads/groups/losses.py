@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
+from quorate.client.core.groups import write_off
 from quorate.client.core.requests import ProcedureRequest
-from quorate.client.core.routing import write_off
 from quorate.errors import QuorateError
 from quorate.lab.simulation.checks.lost_groups import LossChecker
 from quorate.lab.simulation.faults.draft import MS, SECOND

@@ -12,8 +12,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import Participant
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant
 from quorate.errors import UsageError
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
 from quorate.lab.simulation.checks.lost_groups import LossChecker

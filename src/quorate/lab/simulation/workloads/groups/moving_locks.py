@@ -15,8 +15,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from quorate.client.core.contender import ContenderCore
-from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.errors import ClientClosed
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
 from quorate.lab.simulation.faults.draft import MS, SECOND
@@ -33,7 +33,7 @@ from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage as Scene
 from quorate.lab.simulation.world import Rng
 from quorate.protocol.zookeeper import OpCode
-from quorate.tree.sessions import STAGED
+from quorate.tree.sessions.sessions import STAGED
 
 TOP: Final = "/d1"
 _RECIPES: Final = ("lock", "shared", "permit", "member", "meet")

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
+from quorate.client.core.groups.mover import SLICE_BYTES
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.routing.mover import SLICE_BYTES
 from quorate.lab.simulation.checks.group_history import ABSENT, PRESENT, Call, Ledger, presence
 from quorate.lab.simulation.checks.groups import GroupChecker, Watcher
 from quorate.lab.simulation.model.cluster import VirtualCluster

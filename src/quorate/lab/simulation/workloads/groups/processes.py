@@ -8,10 +8,10 @@ from itertools import product
 from typing import Final
 
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups.inspector import LISTEN_MS
+from quorate.client.core.groups.router import Router
+from quorate.client.core.groups.supervisor import CHECKING, Supervisor
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.routing.inspector import LISTEN_MS
-from quorate.client.core.routing.router import Router
-from quorate.client.core.routing.supervisor import CHECKING, Supervisor
 from quorate.client.values import State
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import ClientProcess

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from quorate.client.core import requests
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.routing import roster
-from quorate.client.core.routing.procedure import Context, Procedure
+from quorate.client.core.groups import roster
+from quorate.client.core.groups.procedure import Context, Procedure
 from quorate.errors import Refused, UsageError
 from quorate.lab.simulation.faults.draft import MS
 from quorate.lab.simulation.model.client_process import ClientProcess

@@ -35,7 +35,7 @@ from quorate.lab.simulation.workloads.workload import Stage
 from quorate.protocol.shards import encode_map
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
 from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.tree.group.group import Group
+from quorate.tree.groups.group import Group
 from quorate.tree.state import check_state
 
 _COUNTED_CODES: Final = {ErrorCode.MOVED: "moved", ErrorCode.CONFLICT: "conflicts"}

@@ -1,0 +1,260 @@
+"""``quorate worker``: a process that runs actors, from its options to its exit code."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import ipaddress
+import logging
+import os
+import signal
+import ssl
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+import click
+
+from quorate.actors.output import drain_streams, unblock_streams
+from quorate.actors.serving import Worker, worker
+from quorate.cli.actors.check import check
+from quorate.cli.actors.private import private_acl
+from quorate.cli.common.client_options import auth_option, servers_option
+from quorate.cli.common.options import FILE, naming, read_duration_ms
+from quorate.cli.common.tls_options import TlsFiles, tls_options
+from quorate.client import Client, State, connect
+from quorate.client.actors.host import logger
+from quorate.client.config.tls import server_context
+from quorate.client.dialling import error_text
+from quorate.cluster.addresses import Address, parse_address
+from quorate.errors import QuorateError, UsageError
+from quorate.node.event_loop import run_loop
+from quorate.objects.loading import import_classes
+from quorate.printable import printable_lines
+from quorate.protocol.actor_layout import TLS
+from quorate.stop_signals import exit_on_stop
+
+LINGER_SECONDS: Final = 2.0
+"""How long the classes' own tasks, threads and exit handlers may delay the exit."""
+
+_GC_THRESHOLDS: Final = (10_000, 3, 3)
+"""With Python's 700, the collector keeps scanning the objects of calls that are under way."""
+
+_HELP: Final = """Run the actors of CLASSES. Several workers share them.
+
+\b
+quorate worker bank.py:Account,Audit
+quorate worker shop.carts:Cart --servers db1:2181,db2:2181 --listen 10.0.0.5:7000
+quorate worker bank.py:Account,Audit --check
+
+It prints `ready: HOST:PORT` once it has joined. At SIGTERM or Ctrl-C it finishes the commands that
+are running and hands its actors over; a second signal ends it at once.
+
+Exit codes: 0 it was told to stop; 1 it could not join or go on; 2 usage error; 130 and 143 a second
+signal.
+
+With --check it names the stored records, messages and reminders that CLASSES could not read. It
+changes nothing and runs no method. It exits with 0 if they can read all; 1 if not; 3 if it could
+not reach or was not allowed to read everything; 4 if the cluster does not know one of the classes.
+"""
+
+
+def _time(flag: str, default: str, description: str) -> Callable[[Any], Any]:
+    def read(context: click.Context, option: click.Parameter, text: str) -> int | None:
+        time_ms = read_duration_ms(context, option, text)
+        if not time_ms and flag != "--drain":
+            raise UsageError(f"{flag} must be longer than {text}")
+        return time_ms
+
+    return click.option(
+        flag,
+        flag[2:].replace("-", "_") + "_ms",
+        default=default,
+        show_default=True,
+        metavar="TIME",
+        callback=read,
+        help=description,
+    )
+
+
+def _read_address(_: click.Context, option: click.Parameter, text: str | None) -> Address | None:
+    with naming(option.opts[0]):
+        return None if text is None else parse_address(text)
+
+
+@click.command("worker", help=_HELP, context_settings={"max_content_width": 100})
+@click.argument("classes", nargs=-1, required=True, metavar="CLASSES")
+@click.option("--check", "is_check", is_flag=True, help="Check the stored data; start nothing.")
+@click.option("--json", "as_json", is_flag=True, help="With --check: print one JSON object.")
+@click.option(
+    "--listen",
+    default="127.0.0.1:0",
+    show_default=True,
+    metavar="HOST:PORT",
+    help="Address for callers; the port 0 is any free one.",
+)
+@click.option("--advertise", metavar="HOST[:PORT]", help="Where callers reach that, if it differs.")
+@click.option("--listen-cert", type=FILE, help="Speak TLS to callers, with this certificate.")
+@click.option("--listen-key", type=FILE, help="The key of --listen-cert.")
+@click.option("--private", is_flag=True, help="Create /actors for the user who logs in alone.")
+@_time("--idle", "5m", "Drop an actor from memory after this long without work.")
+@_time("--drain", "20s", "How long a handover waits for running commands.")
+@_time("--call-timeout", "60s", "Cancel a method after this long.")
+@click.option(
+    "--active-max",
+    type=click.IntRange(1),
+    default=100_000,
+    show_default=True,
+    metavar="COUNT",
+    help="Keep no more actors in memory.",
+)
+@click.option(
+    "--metrics-listen",
+    metavar="HOST:PORT",
+    callback=_read_address,
+    help="Serve /metrics, /live and /ready over HTTP.",
+)
+@_time("--session-timeout", "10s", "How long a silent worker keeps its actors.")
+@servers_option
+@auth_option
+@tls_options
+def command(
+    classes: tuple[str, ...],
+    is_check: bool,
+    as_json: bool,
+    listen_cert: Path | None,
+    listen_key: Path | None,
+    private: bool,
+    metrics_listen: Address | None,
+    session_timeout_ms: int,
+    servers: str,
+    auth: tuple[str, str] | None,
+    tls: TlsFiles,
+    **settings: Any,
+) -> None:
+    """Check all that needs no node, then serve."""
+    if as_json and not is_check:
+        raise UsageError("--json needs --check")
+    if private and auth is None:
+        raise UsageError("--private needs --auth, which names the user who may use the actors")
+    client = connect(servers, auth=auth, tls=tls.context(), session_timeout_ms=session_timeout_ms)
+    if is_check:
+        raise SystemExit(check(client, import_classes(",".join(classes)), as_json=as_json))
+    exit_on_stop()  # not for a check, which must not exit with 0 when it is interrupted
+    unblock_streams()  # before the import, in which a module may give them to its log handlers
+    gc.set_threshold(*_GC_THRESHOLDS)  # likewise, so that a module's own setting wins
+    settings["tls"] = _server_tls(listen_cert, listen_key)
+    serving = worker(client, list(import_classes(",".join(classes))), **settings)
+    # After the import, so that a module's own configuration wins; that may disable older loggers.
+    logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+    logger.disabled = False
+    raise SystemExit(
+        run_loop(lambda: _run(_serve(client, serving, metrics_listen, private=private)))
+    )
+
+
+def _server_tls(cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
+    if (cert is None) != (key is None):
+        raise UsageError("--listen-cert and --listen-key belong together: give both or none")
+    if cert is None or key is None:
+        return None
+    return server_context(cert, key, "--listen-cert", "--listen-key")
+
+
+async def _run(serve: Coroutine[Any, Any, None]) -> int:
+    """Return the exit code. Errors are printed here, because closing the loop may never end."""
+    code, work = 1, asyncio.create_task(serve)
+    _cancel_at_signal(work)
+    try:
+        await work
+    except asyncio.CancelledError:
+        code = 0
+    except QuorateError as error:
+        code = 2 if isinstance(error, UsageError) else 1
+        click.echo(f"quorate: {printable_lines(str(error))}", err=True)
+    except Exception:
+        logger.exception("the worker has failed")
+    timer = threading.Timer(LINGER_SECONDS, _exit_now, [code])
+    timer.daemon = True
+    timer.start()
+    return code
+
+
+async def _serve(
+    client: Client, serving: Worker, metrics_listen: Address | None, *, private: bool
+) -> None:
+    async with AsyncExitStack() as stack:
+        if metrics_listen is not None:
+            stack.callback((await _serve_pages(client, serving, metrics_listen)).close)
+        await stack.enter_async_context(client)
+        if private:
+            acl = await private_acl(client)
+            serving._settings = serving._settings._replace(acl=acl)  # noqa: SLF001
+        await stack.enter_async_context(serving)
+        if _is_loopback(serving.address) and client.server and not _is_loopback(client.server):
+            logger.warning(
+                "callers on other machines cannot reach %s, and the nodes are at %s; "
+                "give --listen an address of this machine",
+                serving.address,
+                client.server,
+            )
+        click.echo(f"ready: {serving.address}")
+        try:
+            await serving.wait()
+        except QuorateError as error:  # not one of usage any more, so a supervisor may restart it
+            raise QuorateError(f"the worker has stopped: {error}") from None
+
+
+async def _serve_pages(client: Client, serving: Worker, at: Address) -> asyncio.Server:
+    from quorate.node.admin.server import AdminPages  # noqa: PLC0415 - loads much of a node
+
+    def why_not_ready() -> str:
+        if not (hasattr(serving, "core") and serving.core.is_ready):
+            return "it has not joined"
+        if serving.core.is_stopping:
+            return "it is stopping"
+        return "" if client.state is State.CONNECTED else "it is not connected to a node"
+
+    pages = AdminPages(lambda: {"address": serving.address}, why_not_ready, serving.metrics)
+    try:
+        return await asyncio.get_running_loop().create_server(pages.connect, at.host, at.port)
+    except OSError as error:
+        raise UsageError(f"--metrics-listen: cannot listen on {at}: {error_text(error)}") from None
+
+
+def _cancel_at_signal(work: asyncio.Task[None]) -> None:
+    """The loop's own handlers would not run while a method blocks it."""
+
+    def stop(*_: object) -> None:
+        for number in numbers:
+            signal.signal(number, lambda number, _: os._exit(128 + number))
+        with suppress(RuntimeError):  # the loop is closed
+            work.get_loop().call_soon_threadsafe(work.cancel)
+
+    def restore() -> None:
+        """Or ``Process.terminate()`` would not end the child of a method."""
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+    numbers = (signal.SIGTERM, signal.SIGINT)
+    for number in numbers:
+        signal.signal(number, stop)
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=restore)
+
+
+def _exit_now(code: int) -> NoReturn:
+    with suppress(OSError, ValueError):
+        click.echo("quorate: a task or thread of the classes has not ended; exiting", err=True)
+    drain_streams()
+    os._exit(code)
+
+
+def _is_loopback(address: str) -> bool:
+    host = address.removeprefix(TLS).rpartition(":")[0].strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

@@ -1,0 +1,1 @@
+"""``quorate certs``: certificates for development."""

@@ -1,0 +1,1 @@
+"""``quorate groups``: the groups of a namespace, their paths and their machines."""

@@ -1,0 +1,1 @@
+"""``quorate status``: the health of a cluster."""

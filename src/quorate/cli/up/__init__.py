@@ -1,0 +1,1 @@
+"""``quorate up``: a local cluster."""

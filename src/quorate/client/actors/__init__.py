@@ -1,0 +1,1 @@
+"""Calls actors from this process; ``client/core/actors/`` decides where a call goes."""

@@ -1,0 +1,1 @@
+"""The decisions of periodic jobs: what runs next, and on which process."""

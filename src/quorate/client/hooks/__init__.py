@@ -1,0 +1,1 @@
+"""The code that hooks into the user's process: its executors, frames and threads."""

@@ -1,0 +1,1 @@
+"""What a job does differently in the blocking client."""

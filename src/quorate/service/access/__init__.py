@@ -1,0 +1,1 @@
+"""Authentication, and what happens to the clients that have lost their rights."""

@@ -1,0 +1,1 @@
+"""What a node does as a member of one group of several."""

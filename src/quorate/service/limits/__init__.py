@@ -1,0 +1,1 @@
+"""The limits that a node applies to requests before they enter the log."""

@@ -1,0 +1,1 @@
+"""What a node tells its operators: counters, status and who changed what."""

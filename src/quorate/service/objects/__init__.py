@@ -1,0 +1,1 @@
+"""What a node does for replicated objects: runners, switches of classes and audits."""

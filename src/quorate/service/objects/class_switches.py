@@ -1,0 +1,371 @@
+"""When the leader switches a replicated class to other code.
+
+A node with classes sends its *offers* to all members twice a second:
+
+    notice   ~3 | offers           offer   ~name's hash | ~version | ~fingerprint | ~conversion
+
+All numbers have 64 bits and are negative, so other releases ignore them (``timekeeper.py``).
+Version 0 asks to retire the class, ``NEWEST`` and ``RUNNING`` are for feature level 2, and the
+others for level 1. This is soft state: stale offers can only stop a node that lacks the code, never
+make it apply an entry differently.
+
+Invariants:
+    * a switch is proposed only after every member with data has offered the same code, and after
+      that code has converted every object here, so that a faulty conversion stays out of the log
+    * a class changes its behaviour only if its code asks for that. One that has run at level 1
+      stays there until level 3, where the table of classes can record its behaviour
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import Any, Final, TypeAlias
+
+from quorate.errors import ClassMissing, RemoteProtocolError
+from quorate.objects.active import ActiveClass
+from quorate.objects.declare import FIRST_BEHAVIOUR, LATEST_BEHAVIOUR
+from quorate.objects.running import Unusable
+from quorate.objects.wire import pack_call
+from quorate.replication.log_state import LEVEL_WITH_AUDITS, LEVEL_WITH_RUNNERS
+from quorate.tree.objects import classes
+from quorate.tree.objects.classes import Switch
+from quorate.tree.objects.znodes import UPGRADE
+from quorate.tree.state import State
+from quorate.tree.store.znode import hash_record
+
+OFFER_EVERY_MS: Final = 500
+FRESH_MS: Final = 3_000
+RETRY_MS: Final = 1_000
+CONVERT_EVERY_MS: Final = 5_000
+TRIAL_STEPS: Final = 100_000
+"""What a trial does in one tick: about 10 ms."""
+
+NEWEST: Final = 1 << 40
+"""Offers the code that the node was given."""
+RUNNING: Final = NEWEST + 1
+"""Offers to go on at level 2 with the code that the class runs at level 1."""
+
+OFFERS: Final = (~3).to_bytes(8, signed=True)
+_OFFER: Final = Struct(">qqqq")
+
+_Offers: TypeAlias = dict[tuple[int, int], tuple[int, int]]
+
+
+def _key(name: bytes, version: int) -> tuple[int, int]:
+    return hash_record(name) >> 1, version
+
+
+class Trial:
+    """Tries new code on a copy of every object, a slice at a time.
+
+    Attributes:
+        new: the class as it would be.
+        reason: why the last slice failed; else empty. The next one tries that object again.
+        is_wanted: a runner should do the next slice.
+    """
+
+    def __init__(self, state: State, run: Switch, kind: Any) -> None:
+        self.run = run
+        self.reason = ""
+        self._state = state
+        self.new = ActiveClass(run.name)
+        since = pack_call(b"", state.time_ms, state.host.date_ms, state.zxid)
+        classes.take_over(self.new, run, since)
+        self.new.kind = kind
+        self.is_wanted = False
+        self._paths = list(state.objects)
+
+    def next_paths(self, count_max: int) -> list[bytes]:
+        """The objects for a runner to try next."""
+        paths: list[bytes] = []
+        while self._paths and len(paths) < count_max:
+            if self._is_of_class(path := self._paths.pop()):
+                paths.append(path)
+        self._paths += reversed(paths)
+        return paths
+
+    def take(self, results: list[tuple[bytes, bytes]]) -> None:
+        """A runner has tried the first of those; each with the reason why it has failed, if so."""
+        for path, reason in results:
+            self.reason = _unconvertible(path, reason.decode()) if reason else ""
+            if reason:
+                self.is_wanted = False
+                return
+            self._paths.pop()
+
+    def advance(self) -> bool:
+        """Try the next slice; return whether all objects have passed."""
+        if self._state.has_runner(self.new):
+            self.is_wanted = any(self._is_of_class(path) for path in reversed(self._paths))
+            self.reason = self.reason if self.is_wanted else ""
+            return not self.is_wanted
+        state, steps = self._state, 0
+        self.reason = ""
+        while self._paths and steps < TRIAL_STEPS:
+            path = self._paths[-1]
+            znode = state.objects.get(path)
+            steps += 2
+            if znode is not None and znode.instance.name == self.run.name:
+                state.host.running = ("upgrade", self.run.name, path, UPGRADE)
+                try:
+                    new = znode.instance.converted(self.new)
+                except Unusable as error:
+                    self.reason = _unconvertible(path, str(error))
+                    return False
+                finally:
+                    state.host.running = None
+                steps += 500 + new.creation_steps
+            self._paths.pop()
+        return not self._paths
+
+    def _is_of_class(self, path: bytes) -> bool:
+        znode = self._state.objects.get(path)
+        return znode is not None and znode.instance.name == self.run.name
+
+
+def _unconvertible(path: bytes, reason: str) -> str:
+    return f"{path.decode()} cannot be converted: {reason}"[:500]
+
+
+class ClassSwitches:
+    """One node's offers, those that it has heard, and the switches that follow from them.
+
+    Args:
+        node_id: this node.
+        state: with the active classes.
+        retired: names of the classes to retire.
+    """
+
+    def __init__(self, node_id: int, state: State, retired: tuple[str, ...]) -> None:
+        self._node_id = node_id
+        self._state = state
+        self._retired = tuple([name.encode() for name in retired])
+        self._heard: dict[int, tuple[int, _Offers]] = {}
+        self._offer_due_ms = self._check_due_ms = self._epoch = self._level = 0
+        self._retry_ms: dict[bytes, int] = {}
+        self._trials: dict[bytes, Trial] = {}
+        self._held_back: dict[bytes, str] = {}
+
+    # ---- offers --------------------------------------------------------------------------------
+
+    def _own(self) -> _Offers:
+        offers: _Offers = {}
+        for name, kind in self._state.host.classes.items():
+            if name in self._retired:
+                offers[_key(name, 0)] = (0, 0)
+                continue
+            offers[_key(name, NEWEST)] = (kind.fingerprint, 0)
+            if self._level < LEVEL_WITH_RUNNERS:
+                for old in [each.level1 for each in kind.versions()]:
+                    if old is not None:
+                        offers[_key(name, old.version)] = (old.fingerprint, old.conversion)
+        for name, active in self._state.classes.items():
+            if not active.lineage and self._may_have(self._behaviour(name, active.kind)):
+                offers[_key(name, RUNNING)] = (active.kind.fingerprint, 0)
+        return offers
+
+    def take_notice(self, now_ms: int) -> bytes:
+        """The notice for all members; empty if none is due."""
+        if now_ms < self._offer_due_ms:
+            return b""
+        self._offer_due_ms = now_ms + OFFER_EVERY_MS
+        offers = [_OFFER.pack(~a, ~b, ~c, ~d) for (a, b), (c, d) in self._own().items()]
+        return OFFERS + b"".join(offers)
+
+    def receive(self, peer: int, notice: bytes, now_ms: int) -> None:
+        """Note a member's offers.
+
+        Raises:
+            RemoteProtocolError: malformed; nothing happened.
+        """
+        if (len(notice) - len(OFFERS)) % _OFFER.size:
+            raise RemoteProtocolError(f"a notice of {len(notice)} bytes is not a list of classes")
+        offers = {(~a, ~b): (~c, ~d) for a, b, c, d in _OFFER.iter_unpack(notice[len(OFFERS) :])}
+        self._heard[peer] = (now_ms, offers)
+        self._check_due_ms = 0
+
+    def forget(self, peer: int) -> None:
+        """Discard a peer's offers when its link opens or closes: its code may change."""
+        self._heard.pop(peer, None)
+        self._offer_due_ms = 0
+
+    def lacking(self, run: Switch, members: list[int], now_ms: int) -> list[int]:
+        """The members that have not recently offered this code."""
+        if run.lineage:
+            key, conversion = _key(run.name, RUNNING if run.previous == run.version else NEWEST), 0
+        else:
+            key, conversion = _key(run.name, run.version), run.conversion
+        having = [
+            node
+            for node, (at_ms, offers) in self._heard.items()
+            if now_ms - at_ms <= FRESH_MS
+            and key in offers
+            and offers[key][0] == run.fingerprint
+            and conversion in (0, offers[key][1])
+        ]
+        return [node for node in members if node != self._node_id and node not in having]
+
+    def is_imminent(self) -> bool:
+        """Whether a class runs other code than this node's, and nothing is known to keep it so."""
+        for name, kind in self._state.host.classes.items():
+            active, key = self._state.classes.get(name), _key(name, NEWEST)
+            if active is None or not active.lineage or active.fingerprint == kind.fingerprint:
+                continue
+            offers = [each.get(key) for _, each in self._heard.values()]
+            if not self._held_back.get(name) and all(o == (kind.fingerprint, 0) for o in offers):
+                return name not in self._retired
+        return False
+
+    # ---- proposals -----------------------------------------------------------------------------
+
+    def proposals(self, members: list[int], epoch: int, level: int, now_ms: int) -> list[Switch]:
+        """The runs to submit now; ``epoch`` is 0 unless this node may propose."""
+        is_new = (epoch, level) != (self._epoch, self._level)
+        if is_new:
+            self._epoch, self._level = epoch, level
+            self._trials, self._retry_ms, self._held_back = {}, {}, {}
+        elif now_ms < self._check_due_ms:
+            return []
+        self._check_due_ms = now_ms + OFFER_EVERY_MS
+        names = dict.fromkeys([*self._state.host.classes, *self._state.classes])
+        return [run for name in names for run in self._switches(name, members, now_ms)]
+
+    def _kind(self, name: bytes) -> Any:
+        """The code that a class should run at level 2; None if it does."""
+        active, kind = self._state.classes.get(name), self._state.host.classes.get(name)
+        if active is not None and not active.lineage:
+            return active.kind
+        return None if active is not None and kind is active.kind else kind
+
+    def _behaviour(self, name: bytes, kind: Any) -> int:
+        """The behaviour that a class should have with this code."""
+        active, offered = self._state.classes.get(name), self._state.host.classes.get(name)
+        asked: int = LATEST_BEHAVIOUR if kind.is_shipped else kind.behaviour
+        if active is None or active.lineage:
+            return asked or (LATEST_BEHAVIOUR if active is None else active.behaviour)
+        if self._level < LEVEL_WITH_RUNNERS and offered is not None:  # the next code must follow it
+            asked = asked or offered.behaviour
+        return asked or FIRST_BEHAVIOUR
+
+    def _may_have(self, behaviour: int) -> bool:
+        return behaviour == LATEST_BEHAVIOUR or self._level >= LEVEL_WITH_RUNNERS
+
+    def trials_for_runner(self) -> list[Trial]:
+        """Those that wait for a runner."""
+        return [trial for trial in self._trials.values() if trial.is_wanted]
+
+    def _candidates(self, name: bytes) -> list[Switch]:
+        """What this node could switch a class to, best first."""
+        state, epoch = self._state, self._epoch
+        active = classes.active_version(state, name)
+        if name in self._retired:
+            return [Switch(epoch, active, 0, 0, 0, name)] if active else []
+        if self._level >= LEVEL_WITH_AUDITS:
+            kind, trial = self._kind(name), self._trials.get(name)
+            if kind is None:
+                return []
+            if self._may_have(behaviour := self._behaviour(name, kind)):
+                if trial is not None and trial.run[1:4:2] == (active, kind.fingerprint):
+                    return [trial.run]
+                return [classes.switch_to(state, kind, epoch, behaviour)]
+            if active and state.classes[name].lineage:
+                return []
+        offered = state.host.classes.get(name)
+        return [
+            Switch(epoch, active, old.version, old.fingerprint, active and old.conversion, name)
+            for old in [each.level1 for each in (offered.versions() if offered else [])]
+            if old is not None and (not active or (old.previous and old.previous.version == active))
+        ]
+
+    def _switches(self, name: bytes, members: list[int], now_ms: int) -> list[Switch]:
+        host = self._state.host
+        host.waiting_for[name] = ""
+        candidates = self._candidates(name)
+        if not candidates:
+            self._trials.pop(name, None)
+            self._held_back.pop(name, None)
+            if 0 < self._level < LEVEL_WITH_RUNNERS and self._needs_later_level(name):
+                host.waiting_for[name] = (
+                    "this code waits until all members run this release, at feature level 3"
+                )
+        for run in candidates:
+            change = f"version {run.version}" if run.version else "retiring"
+            if lacking := self.lacking(run, members, now_ms):
+                nodes = ", ".join([f"node {node}" for node in lacking])
+                why = "down, or started with other classes, code or values of constants"
+                if (active := self._state.classes.get(name)) is not None and active.kind is None:
+                    why += f". Meanwhile this node serves no client: {active.why_missing()}"
+                host.waiting_for[name] = f"{change} waits for {nodes}: {why}"
+                self._trials.pop(name, None)
+                continue
+            if not self._epoch:
+                host.waiting_for[name] = f"{change} waits for the leader; see its log"
+                break
+            if now_ms >= self._retry_ms.get(name, 0) and self._passes(run, now_ms):
+                self._retry_ms[name] = now_ms + RETRY_MS
+                host.waiting_for[name] = ""
+                return [run]
+            reason = self._held_back.get(name)
+            host.waiting_for[name] = f"{change} is held back: {reason}" if reason else ""
+            break
+        return []
+
+    def _needs_later_level(self, name: bytes) -> bool:
+        kind, active = self._state.host.classes.get(name), self._state.classes.get(name)
+        return name not in self._retired and (active is None or kind not in (None, active.kind))
+
+    def _passes(self, run: Switch, now_ms: int) -> bool:
+        """Go on with the trial of a switch; return whether it is over and has succeeded."""
+        state, name = self._state, run.name
+        if not run.lineage:
+            converted = classes.convert_all(state, run, state.host.date_ms)
+            reason = converted if isinstance(converted, str) else ""
+            is_done = not reason
+        elif run.behaviour == FIRST_BEHAVIOUR and self._kind(name).level1 is None:
+            is_done = False
+            reason = (
+                "the class has the behaviour of release 7f81bcd, which cannot run this code; ask "
+                "for the present one with @quorate.behaviour(2) (docs/operations/compatibility.md)"
+            )
+        else:
+            self._check_due_ms = 0
+            if self._is_converting(name):  # the next code may lack the conversion that is due
+                return False
+            if name not in self._trials or self._trials[name].run != run:
+                self._trials[name] = Trial(state, run, self._kind(name))
+            try:
+                is_done, reason = self._trials[name].advance(), self._trials[name].reason
+            except ClassMissing as error:
+                is_done, reason = False, str(error)
+        self._held_back[name] = reason
+        if reason:
+            self._retry_ms[name] = now_ms + CONVERT_EVERY_MS
+        return is_done
+
+    def _is_converting(self, name: bytes) -> bool:
+        active = self._state.classes.get(name)
+        can_convert = all(each.kind is not None for each in self._state.classes.values())
+        host = self._state.host
+        return active is not None and can_convert and bool(host.outdated or host.unconverted)
+
+    def _present_behaviour(self, name: bytes, kind: Any) -> int:
+        active = self._state.classes.get(name)
+        if active is not None and active.lineage:
+            return active.behaviour
+        is_at_level_1 = active is not None and not kind.is_shipped
+        return FIRST_BEHAVIOUR if is_at_level_1 else self._behaviour(name, kind)
+
+    def status(self) -> list[dict[str, Any]]:
+        """Each class of this node: the cluster's version, its own, and what holds a switch back."""
+        state = self._state
+        return [
+            {
+                "name": name.decode(),
+                "version": classes.active_version(state, name),
+                "versions_here": sorted([each.version for each in kind.versions()]),
+                "runs_given_code": name in state.classes and state.classes[name].kind is kind,
+                "behaviour": self._present_behaviour(name, kind),
+                "waiting": state.host.waiting_for.get(name, ""),
+            }
+            for name, kind in state.host.classes.items()
+        ]

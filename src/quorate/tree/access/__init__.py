@@ -1,0 +1,1 @@
+"""Who may do what in the tree: ACLs, logins and the access policy."""

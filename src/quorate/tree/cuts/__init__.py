@@ -1,0 +1,1 @@
+"""Cuts, and the views in which a client's snapshot reads the tree as of a cut."""

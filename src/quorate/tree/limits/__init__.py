@@ -1,0 +1,1 @@
+"""What znodes and requests cost, and the quotas that limit them."""

@@ -1,0 +1,1 @@
+"""Merging values in the tree."""

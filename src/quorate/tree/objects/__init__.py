@@ -1,0 +1,1 @@
+"""Replicated objects in the tree: their calls, classes and audits."""

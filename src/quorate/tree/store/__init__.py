@@ -1,0 +1,1 @@
+"""How znodes are kept: in memory, in the digest and in snapshots."""

@@ -1,0 +1,1 @@
+"""How clients learn of changes: watches and feeds."""
