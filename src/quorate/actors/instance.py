@@ -80,7 +80,8 @@ class Instance:
     def __init__(self, kind: Kind) -> None:
         self._kind, self._is_running = kind, False
         self._watch: Watch | None = None  # while a command runs that background work could disturb
-        self._spoilt: frozenset[str] = frozenset()  # attributes that have a part of a query's copy
+        # The attributes that hold a part of a query's copy.
+        self._stale_indexes: frozenset[str] = frozenset()
         self._answers: dict[bytes, bytes] = {}  # of getters, for the state ``_answered``
         self._answered: State | None = None
         self._copy: tuple[State, Any, object] | None = None  # state, copy for queries, fingerprint
@@ -134,7 +135,7 @@ class Instance:
             live.restore(state)
         elif state is not live.state and state != live.state:
             live.restore(state)
-        return not (live.is_detached or self._spoilt)
+        return not (live.is_detached or self._stale_indexes)
 
     def _report_change(self, run: MethodRun) -> None:
         """Warn that a background task has changed a field since the last command."""
@@ -146,7 +147,9 @@ class Instance:
         live, is_query = self._live, run.job.is_query
 
         def finish(answer: bytes) -> Outcome:
-            if self._spoilt and self._spoilt & self._kind.private_names(run.job.asked):
+            if self._stale_indexes and self._stale_indexes & self._kind.private_names(
+                run.job.asked
+            ):
                 live.restore(state)
                 run.restart()  # its changes may have gone to that copy
             elif self._watch is not None and (reason := self._watch.complaint()):
@@ -197,7 +200,9 @@ class Instance:
     def _can_use_object(self, state: State | None, asked: bytes) -> bool:
         """Whether a query can run on the object itself, because it ends before any command."""
         live = self._live
-        is_busy = self._is_running or live.is_detached or self._spoilt or self._kind.awaits(asked)
+        is_busy = (
+            self._is_running or live.is_detached or self._stale_indexes or self._kind.awaits(asked)
+        )
         return not is_busy and state == live.state and not live.has_changed
 
     def _indexes_of(self, asked: bytes, copy: Any = None) -> dict[str, Any]:
@@ -247,7 +252,7 @@ class Instance:
 
         def end(outcome: Outcome) -> None:
             for name, each in self._indexes_of(asked, copy).items():
-                self._spoilt |= {name}
+                self._stale_indexes |= {name}
                 if isinstance(each, (MutableMapping, MutableSequence)):
                     kind.caches.add(name)
             done(outcome)
@@ -341,7 +346,9 @@ class Instance:
         if run.yields_to_joined_call():
             return None, CancelledError()
         if self._watch is not None and self._watch.run is run:  # others have run since ``prepare``
-            self._watch.begin(is_clean=self.prepare(self._live.state, run) or bool(self._spoilt))
+            self._watch.begin(
+                is_clean=self.prepare(self._live.state, run) or bool(self._stale_indexes)
+            )
         threads = ExecutorCalls(loop) if run.is_command else None
         try:
             value = await begin()

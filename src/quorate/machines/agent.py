@@ -31,7 +31,7 @@ from quorate.machines.records import (
     decode,
     encode,
 )
-from quorate.machines.room import Means, roughly, shares
+from quorate.machines.room import Capacity, round_up_size, shares
 from quorate.protocol.shards import ROOT_GROUP
 
 TICK_MS: Final = 100
@@ -116,7 +116,7 @@ class Installation(Protocol):
     def sight(self, key: Key) -> Sight | None:
         """The recent status of a running replica's leader, wherever that is."""
 
-    def means(self) -> Means:
+    def capacity(self) -> Capacity:
         """Measure what the machine has."""
 
     def limit(self, key: Key, cap_bytes: int | None) -> None:
@@ -209,11 +209,18 @@ class Agent:
         replicas = {}
         for number, each in sorted(self._processes.items()):
             lead = self._installation.lead(Key(number, each.node)) if each.is_running else None
-            replicas[number] = Replica(each.node, each.failure, lead, roughly(each.size_bytes or 0))
-        budget_bytes, disk_bytes = self._installation.means()
+            replicas[number] = Replica(
+                each.node, each.failure, lead, round_up_size(each.size_bytes or 0)
+            )
+        budget_bytes, disk_bytes = self._installation.capacity()
         offers = self._installation.offers()
         return Report(
-            self.machine, replicas, self._saved_version, budget_bytes, roughly(disk_bytes), offers
+            self.machine,
+            replicas,
+            self._saved_version,
+            budget_bytes,
+            round_up_size(disk_bytes),
+            offers,
         )
 
     # ---- processes and directories -------------------------------------------------------------
@@ -269,7 +276,7 @@ class Agent:
 
     def _use_means(self, plan: Plan) -> None:
         """Save the plan once there is space, and divide the memory among the replicas."""
-        budget_bytes, disk_bytes = self._installation.means()
+        budget_bytes, disk_bytes = self._installation.capacity()
         if disk_bytes and self._saved_version < plan.version:
             self._save_plan()
         processes = self._processes

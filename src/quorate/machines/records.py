@@ -188,8 +188,9 @@ class Replica:
 class Report:
     """A machine that is alive, its replica of each group, and the version of its plan.
 
-    The sizes are its ``Means``, roughly. A machine of an earlier release reports none. ``offers``
-    has the node id of each directory from which an operator wants a group to be restored.
+    The sizes are its ``Capacity``, rounded up. A machine of an earlier release reports none.
+    ``offers`` has the node id of each directory from which an operator wants a group to be
+    restored.
     """
 
     machine: Machine

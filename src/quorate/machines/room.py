@@ -26,7 +26,7 @@ _ROUGH_BITS: Final = 5
 _ROUGH_SHIFT_MIN: Final = 16
 
 
-class Means(NamedTuple):
+class Capacity(NamedTuple):
     """What a machine has for its replicas.
 
     Attributes:
@@ -56,7 +56,7 @@ def shares(
     return caps
 
 
-def roughly(size_bytes: int) -> int:
+def round_up_size(size_bytes: int) -> int:
     """Rounded up, so that a report does not change with every write."""
     shift = max(_ROUGH_SHIFT_MIN, size_bytes.bit_length() - _ROUGH_BITS)
     return -(-size_bytes >> shift) << shift

@@ -253,7 +253,7 @@ class Replica(Replicated):
         """Tell group commit by how many the clients that wait for a lock have become fewer."""
         self._proposer.delay.expect_holders(change)
 
-    def set_onlookers(self, nodes: list[int]) -> None:
+    def set_idle_followers(self, nodes: list[int]) -> None:
         """Name the followers that need no message just to learn of a commit."""
         if self._is_raft:
             self.engine.step(DeferCommits(tuple(nodes)))

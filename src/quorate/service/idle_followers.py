@@ -1,13 +1,13 @@
 """Which followers may learn of a commit with the next entry, instead of by a message of its own.
 
-For a lone write, those messages are a third of all between the nodes, and each wakes a process. An
-*onlooker* is a follower where nobody waits for them: no client's session is attached to it, and it
+For a lone write, those messages are a third of all between the nodes, and each wakes a process. A
+follower is *idle* if nobody waits for them there: no client's session is attached to it, and it
 has not forwarded a batch lately. Sessions attach through the log, so the leader knows both.
 
 No guarantee depends on this choice, because the network may delay any message.
 
-Invariant: there are onlookers only while entries follow each other closely, so each of them learns
-of a commit within two ticks.
+Invariant: followers count as idle only while entries follow each other closely, so each of them
+learns of a commit within two ticks.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SESSIONS_MAX: Final = 64
 """More sessions are not looked at: they are spread over all nodes, and share their entries."""
 
 
-class Onlookers:
+class IdleFollowers:
     """Tells a leading replica who they are."""
 
     def __init__(self, replica: Replica, tree: Tree) -> None:
@@ -42,7 +42,7 @@ class Onlookers:
         self._waits_until_ms[node] = now_ms + FORWARD_MS
         if node in self._nodes:
             self._nodes.remove(node)
-            self._replica.set_onlookers(self._nodes)
+            self._replica.set_idle_followers(self._nodes)
 
     def tick(self, now_ms: int) -> None:
         """Choose them anew."""
@@ -52,10 +52,10 @@ class Onlookers:
         self._busy_ticks = self._busy_ticks + 1 if is_busy and replica.leadership.established else 0
         if self._busy_ticks >= BUSY_TICKS and len(self._tree.sessions) <= SESSIONS_MAX:
             self._nodes = self._without_clients(now_ms)
-            replica.set_onlookers(self._nodes)
+            replica.set_idle_followers(self._nodes)
         elif self._nodes:
             self._nodes = []
-            replica.set_onlookers(self._nodes)
+            replica.set_idle_followers(self._nodes)
 
     def _without_clients(self, now_ms: int) -> list[int]:
         # A supervisor keeps a session in every group, and only polls.

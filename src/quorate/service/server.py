@@ -61,7 +61,7 @@ from quorate.service.controls import (
     StoppedListening,
     UsersRemoved,
 )
-from quorate.service.idle_followers import Onlookers
+from quorate.service.idle_followers import IdleFollowers
 from quorate.service.limits.data_cap import NO_CAP
 from quorate.service.monitoring.audit_trail import AuditRecord, take_records
 from quorate.service.monitoring.counters import ChangedTimeout, ClosedConnection
@@ -234,7 +234,7 @@ class CoordinationServer:
             restore_wait=RestoreWait(gap, now_ms),
             entries=recovered.entries,
         )
-        self._onlookers = Onlookers(self.replica, self.service.tree)
+        self._idle_followers = IdleFollowers(self.replica, self.service.tree)
         self.service.handshakes.is_skipped = self._is_skipped
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
@@ -272,7 +272,7 @@ class CoordinationServer:
             self._update_serving()
         self._tracker.steady_ms = self.replica.timekeeper.steady_ms(self.replica.log_state)
         self.service.tick(now_ms)
-        self._onlookers.tick(now_ms)
+        self._idle_followers.tick(now_ms)
         if self._are_members_due:
             self._publish_members()
         if self._objects is not None and not self._awaits_founding():
@@ -457,7 +457,7 @@ class CoordinationServer:
             RemoteProtocolError: malformed; close that peer's connection.
         """
         if channel == _FORWARD:
-            self._onlookers.forwarded(peer, self._now_ms)
+            self._idle_followers.forwarded(peer, self._now_ms)
         if channel != _NOTICE:
             self.replica.peer_received(peer, channel, payload)
         elif not is_for_timekeeper(payload):

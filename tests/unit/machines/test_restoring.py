@@ -11,7 +11,7 @@ from quorate.machines.coordinator import Coordinator
 from quorate.machines.placement import first_plan
 from quorate.machines.records import Stage, Verb, Wish
 from quorate.machines.restoring import PATIENCE_MS_MIN, Restorer
-from quorate.machines.room import Means
+from quorate.machines.room import Capacity
 from quorate.protocol.shards import first_map
 from support.mutants import catches
 
@@ -76,7 +76,9 @@ def test_replicas_that_return_get_time_to_elect_a_leader():
 def test_the_new_replica_starts_after_the_old_ones_have_stopped_for_good():
     """Their machines have saved the plan and ended the processes, or are forgotten."""
     plan, seen = offered()
-    disk = Mock(Installation, offers=lambda: {2: 10}, directories=list, means=lambda: Means(0, 1))
+    disk = Mock(
+        Installation, offers=lambda: {2: 10}, directories=list, capacity=lambda: Capacity(0, 1)
+    )
     disk.has_data.return_value = False
     agent = Agent(seen["m1"].machine, disk, None)
     plan.forgotten = [seen.pop("m3").machine.id]
@@ -93,7 +95,7 @@ def test_the_new_replica_starts_after_the_old_ones_have_stopped_for_good():
 def test_an_obsolete_replica_gets_no_time_to_answer_its_clients(fate):
     """If it won an election while it drains, it would acknowledge writes that nobody keeps."""
     plan, seen = offered()
-    disk = Mock(Installation, offers=dict, directories=list, means=lambda: Means(0, 1))
+    disk = Mock(Installation, offers=dict, directories=list, capacity=lambda: Capacity(0, 1))
     disk.sight.return_value = disk.lead.return_value = disk.ending.return_value = None
     agent = Agent(seen["m1"].machine, disk, None)
     agent.adopt(plan)

@@ -7,7 +7,7 @@ from quorate.protocol.access import ANY_OLDER, Grant, Policy
 from quorate.protocol.sasl import secrets_of
 from quorate.replication.log_state import LEVEL_WITH_ACCESS
 from quorate.service import state_machine
-from quorate.service.access.revoked_ephemerals import Trespassers
+from quorate.service.access.revoked_ephemerals import RevokedEphemerals
 from quorate.tree import tree
 from quorate.tree.access.rights import ALL
 from support.mutants import catches
@@ -84,7 +84,7 @@ def make(make_cluster, frames):
 
 
 def finds_nobody(patches):
-    patches.put(Trespassers, "overdue", lambda *_: [])
+    patches.put(RevokedEphemerals, "overdue", lambda *_: [])
 
 
 def trusts_the_node_that_checked(patches):

@@ -37,7 +37,8 @@ def counts_committed_deltas_again(_self: ReplicaData, _delta: Any) -> bool:
 
 
 def _read(original: Any, self: ReplicaCore, opcode: int, _since: int, rest: bytes) -> Any:
-    return original(self, opcode, 0, rest)  # or that node would send none
+    # Read from version 0, because a node that lags sends no rows for a newer version.
+    return original(self, opcode, 0, rest)
 
 
 @GROUP.mutant(ReplicaData, "learn", _SOURCE, also=[replacing(ReplicaCore, "read", _read)])

@@ -25,7 +25,7 @@ from quorate.errors import QuorateError, SettingsError
 from quorate.machines.agent import Key, Launch
 from quorate.machines.leads import Sight, sight_in
 from quorate.machines.records import Lead
-from quorate.machines.room import Means
+from quorate.machines.room import Capacity
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_DISK, EXIT_REMOVED, EXIT_SETTINGS
 from quorate.node.machines.directory import MachineDirectory
 from quorate.node.machines.settings import MachineSettings
@@ -171,9 +171,9 @@ class Nodes:
         """The recent status of a replica's leader."""
         return self.nodes[key].sight
 
-    def means(self) -> Means:
+    def capacity(self) -> Capacity:
         """The memory and the disk that the replicas have."""
-        return Means(self._budget_bytes, self._directory.spare_bytes())
+        return Capacity(self._budget_bytes, self._directory.spare_bytes())
 
     def limit(self, key: Key, cap_bytes: int | None) -> None:
         """Give a replica its share of the memory."""

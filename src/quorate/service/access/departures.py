@@ -103,7 +103,7 @@ class Departures:
         """Apply the leader's proposal to those that still lack their rights."""
         for session_id in session_ids:
             session = self._state.sessions.get(session_id)
-            if session is not None and dismissals.trespasses(self._state, session):
+            if session is not None and dismissals.has_revoked_ephemerals(self._state, session):
                 self.let_go(session, dismissals.dismiss(self._state, session))
 
     def let_go(self, session: Session, former: Owner) -> None:

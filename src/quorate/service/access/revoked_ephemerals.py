@@ -24,7 +24,7 @@ _PAUSE_MS: Final = 1_000  # between two rounds, for each of their slices
 _SPARE_MS: Final = 250  # so that a silent session just expires
 
 
-class Trespassers:
+class RevokedEphemerals:
     """The timers of one leader. Times are listening times (``service/sessions/tracker.py``).
 
     Attributes:
@@ -48,7 +48,7 @@ class Trespassers:
 
     def look_at(self, state: State, session: Session, now_ms: int) -> None:
         """Start or stop the timer of one session."""
-        if not dismissals.trespasses(state, session):
+        if not dismissals.has_revoked_ephemerals(state, session):
             self._clock.forget(session.session_id)
         elif not self._clock.has(session.session_id):
             self._clock.watch(session.session_id, session.timeout_ms + _SPARE_MS, now_ms)
@@ -69,7 +69,7 @@ class Trespassers:
         found: list[int] = []
         for session_id in self._clock.silent(now_ms):
             session = state.sessions.get(session_id)
-            if session is not None and dismissals.trespasses(state, session):
+            if session is not None and dismissals.has_revoked_ephemerals(state, session):
                 found.append(session_id)
             else:
                 self._clock.forget(session_id)

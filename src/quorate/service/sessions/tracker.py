@@ -25,7 +25,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.service.access.revoked_ephemerals import Trespassers
+from quorate.service.access.revoked_ephemerals import RevokedEphemerals
 from quorate.service.batch import DISCONNECT_ONLY, Dismiss, Expire, Reap, Run, SilentSession
 from quorate.service.sessions.clock import SessionClock
 from quorate.service.settings import ServiceSettings
@@ -52,7 +52,7 @@ class SessionTracker:
         self.steady_ms = 0
         self._settings = settings
         self._clock = SessionClock(settings.clock_bucket_ms)
-        self._trespassers = Trespassers()
+        self._revoked = RevokedEphemerals()
         self._is_leading = False
         self._epoch = 0  # of the newest leadership
         self._ticked_ms = 0
@@ -82,7 +82,7 @@ class SessionTracker:
         self._clock.clear()
         for session_id, session in tree.sessions.items():
             self._clock.watch(session_id, session.timeout_ms, self._listened_ms)
-        self._trespassers = Trespassers()
+        self._revoked = RevokedEphemerals()
         self.check_all_rights(tree.state)
         self._reap_due_ms = now_ms + self._settings.reap_interval_ms
         self._ttl_due_ms = now_ms + self._settings.ttl_interval_ms
@@ -149,12 +149,12 @@ class SessionTracker:
     def check_rights(self, state: State, session: Session) -> None:
         """The identities of this session have changed."""
         if self._is_leading:
-            self._trespassers.look_at(state, session, self._listened_ms)
+            self._revoked.look_at(state, session, self._listened_ms)
 
     def check_all_rights(self, state: State) -> None:
         """The rights of any session may have changed."""
         if self._is_leading:
-            self._trespassers.look_at_all(state, self._listened_ms)
+            self._revoked.look_at_all(state, self._listened_ms)
 
     def ended(self, session_id: int) -> None:
         self._clock.forget(session_id)
@@ -204,8 +204,8 @@ class SessionTracker:
         for begin in range(0, len(silent), _PROPOSED_MAX):
             found = tuple(silent[begin : begin + _PROPOSED_MAX])
             yield Expire(DISCONNECT_ONLY, found, self._epoch)
-        if self._trespassers.is_busy:
-            overdue = self._trespassers.overdue(tree.state, self._listened_ms)
+        if self._revoked.is_busy:
+            overdue = self._revoked.overdue(tree.state, self._listened_ms)
             for begin in range(0, len(overdue), _PROPOSED_MAX):
                 yield Dismiss(self._epoch, tuple(overdue[begin : begin + _PROPOSED_MAX]))
         if now_ms >= self._ttl_due_ms:

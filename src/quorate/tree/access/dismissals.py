@@ -74,7 +74,7 @@ def _may_own(state: State, session: Session, path: bytes) -> bool:
     return state.gate.permits(session, parent_of(path), DELETE)
 
 
-def trespasses(state: State, session: Session) -> bool:
+def has_revoked_ephemerals(state: State, session: Session) -> bool:
     """Whether a session has an ephemeral znode without the grant, or without its SASL login."""
     if not session.ephemerals or session.standing >= STAGED:
         return False

@@ -35,7 +35,7 @@ from quorate.machines.agent import TICK_MS, Agent, Key, Launch, Memory
 from quorate.machines.leads import Sight, sight_in
 from quorate.machines.placement import first_plan
 from quorate.machines.records import Lead, Machine, Plan, Stage, encode
-from quorate.machines.room import Means
+from quorate.machines.room import Capacity
 from quorate.machines.rounds import PATIENCE_MS, Rounds, credentials
 from quorate.replication.reporter import INTERVAL_MS_MIN
 from quorate.service.controls import SetLimits
@@ -240,9 +240,9 @@ class VirtualMachine:
             self._sights[key] = (now_ms + _LOOK_MS, _sight_of(asked) if asked else None)
         return self._sights[key][1]
 
-    def means(self) -> Means:
+    def capacity(self) -> Capacity:
         """Its memory and disk."""
-        return Means(self.budget_bytes, 0 if self.is_disk_full else _PLENTY_BYTES)
+        return Capacity(self.budget_bytes, 0 if self.is_disk_full else _PLENTY_BYTES)
 
     def limit(self, key: Key, cap_bytes: int | None) -> None:
         """Set a replica's cap."""

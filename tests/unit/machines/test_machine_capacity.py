@@ -11,7 +11,7 @@ from quorate.machines.coordinator import Coordinator
 from quorate.machines.description import describe
 from quorate.machines.placement import first_plan
 from quorate.machines.records import Lead, Replica, Stage, Verb, Wish, encode
-from quorate.machines.room import Means, shares
+from quorate.machines.room import Capacity, shares
 from quorate.machines.rounds import Overview
 from quorate.protocol.shards import first_map
 
@@ -35,7 +35,7 @@ def test_no_share_rises_on_a_full_machine():
 
 def test_a_full_disk_holds_back_only_the_replica_that_is_not_noted_yet():
     """It starts as soon as there is space."""
-    disk = Mock(Installation, offers=dict, directories=list, means=lambda: Means(0, 0))
+    disk = Mock(Installation, offers=dict, directories=list, capacity=lambda: Capacity(0, 0))
     disk.save.side_effect = DiskFull("full")
     disk.sight.return_value = disk.ending.return_value = None
     plan = first_plan(machines("abc"), [1, 2], 3)
@@ -47,16 +47,16 @@ def test_a_full_disk_holds_back_only_the_replica_that_is_not_noted_yet():
         disk.save.side_effect = None
 
 
-def with_means(plan, alive, size_bytes, **means):
+def with_capacity(plan, alive, size_bytes, **capacity):
     seen = reports(plan, alive)
     for report in seen.values():
         for number, replica in report.replicas.items():
             report.replicas[number] = replace(replica, size_bytes=size_bytes)
-    return seen | {"m4": replace(seen["m4"], **means)}
+    return seen | {"m4": replace(seen["m4"], **capacity)}
 
 
 @pytest.mark.parametrize(
-    ("means", "said"),
+    ("capacity", "said"),
     [
         ({"disk_bytes": 0}, "the disk of m4 is full"),
         ({"budget_bytes": 50}, "m4 has too little memory"),
@@ -64,12 +64,12 @@ def with_means(plan, alive, size_bytes, **means):
         ({"budget_bytes": 90}, "rebuilding group 1 on m4"),
     ],
 )
-def test_room_counts_before_zones(means, said):
+def test_room_counts_before_zones(capacity, said):
     """A tight machine gets a replica only for a rebuild that has no other; a full one never."""
     plan, everyone = first_plan(machines("aab"), [1], 3), machines("aabca")
 
     def after(alive):
-        seen = with_means(plan, alive, 100, **means)
+        seen = with_capacity(plan, alive, 100, **capacity)
         return Overview(Coordinator(1).step(plan, seen, [], first_map(1), 0), seen, "")
 
     assert not after(everyone).plan.groups[1].leaving
