@@ -3,8 +3,6 @@
 Each command is the module of the same name in this directory.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

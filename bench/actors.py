@@ -4,8 +4,6 @@ Each part gets three new nodes, and its workers are processes of ``quorate worke
 divided by that of ``client.set`` from the same process in the same round.
 """
 
-from __future__ import annotations
-
 from actors_rates import measure_conflicts, measure_rates
 from actors_reminders import ROUNDS_MAX, measure_reminders, measure_sleeping
 from actors_waits import measure_waits

@@ -1,7 +1,5 @@
 """Calls per second, and transfers that run again; parts of ``python bench actors``."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

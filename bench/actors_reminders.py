@@ -4,8 +4,6 @@ Memory is the growth of the resident set. A node's includes its log in memory. T
 measured is a new one, which has never activated an actor.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time

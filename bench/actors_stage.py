@@ -1,7 +1,5 @@
 """What each part of ``python bench actors`` runs on: three new nodes, and workers."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ One of two workers is struck, and then replaced. Each partition has a caller tha
 twenty times a second.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

@@ -11,8 +11,6 @@ the result is inconclusive: use more rounds.
 Up-to-date compiled modules are used (``make compiled``): build them in both checkouts or neither.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path

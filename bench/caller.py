@@ -5,8 +5,6 @@ says when the measurement begins and ends, by ``time.monotonic``; until then it 
 with a line of JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

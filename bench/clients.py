@@ -1,7 +1,5 @@
 """Minimal blocking clients for each system, connected to a single node."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Shared by ``bench/`` and ``tests/faults``: argument parsing, cluster set-up, progress output."""
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import math

@@ -17,8 +17,6 @@ What an operation is:
                     latency counts from when a request was due
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from dataclasses import asdict

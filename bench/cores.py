@@ -4,8 +4,6 @@ Three voters run, then two learners join them on the same machine. TLS and compr
 in this process, beside the price of handing work to another thread. Needs the extra `tls`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

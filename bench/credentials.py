@@ -1,7 +1,5 @@
 """The certificates and the login that secured clusters and their clients share."""
 
-from __future__ import annotations
-
 import ssl
 from typing import NamedTuple
 

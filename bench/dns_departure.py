@@ -1,7 +1,5 @@
 """How long a member stays in the DNS answers of three nodes after kill -9; exits 1 above 1 s."""
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import tempfile

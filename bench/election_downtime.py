@@ -10,8 +10,6 @@ reported to the engine, so this is the time of a lost machine or network; a kill
 replaced within milliseconds. The paper measured LogCabin, which has no pre-vote, on real machines.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -4,8 +4,6 @@ Takes about 45 minutes, or 20 with --quick (fewer cases and repetitions). Keep t
 machine otherwise idle; each benchmark reports background load.
 """
 
-from __future__ import annotations
-
 import sys
 
 import actors

@@ -7,8 +7,6 @@ paced      it writes at a fixed rate; the delay lasts from a write's submission 
 Each reader has a connection of its own, and checks that it gets every version of every key.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

@@ -5,8 +5,6 @@ says how many changes there are. When every reader has them all, it answers with
 """
 
 # ruff: noqa: PLC0415
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -5,8 +5,6 @@ acknowledged write, memory before and after loading 128-byte values, and the tim
 after kill -9 of all nodes. ``--nodes 1`` measures the restart of a single node.
 """
 
-from __future__ import annotations
-
 import http.client
 import time
 

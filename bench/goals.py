@@ -3,8 +3,6 @@
 A goal is compared with the median of the ratios within each rotation.
 """
 
-from __future__ import annotations
-
 import compare
 from command_line import begin, names, positive, side_by_side
 from keys import KEYS

@@ -3,8 +3,6 @@
 Every group gets the same rate of writes, in the same bursts, so that few cores are enough.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time

@@ -5,8 +5,6 @@ of group 1's nodes, in turn with a single cluster's; the other groups are stoppe
 has been changed. A client is killed while it commits without a pause, until one leaves a lock.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import re

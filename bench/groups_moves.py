@@ -5,8 +5,6 @@ to random znodes of it. The pause is the longest that one write took, from befor
 source has swept.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

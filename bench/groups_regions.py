@@ -7,8 +7,6 @@ that data. Meanwhile the data moves to group 2, is read in a snapshot and backed
 The pause is the longest that one write took during a move.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -5,8 +5,6 @@ a znode in it, and takes the next at once. With groups, the load goes to group 1
 stays open during the turn without snapshots, which costs a write one lookup.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

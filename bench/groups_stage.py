@@ -1,7 +1,5 @@
 """What ``python bench groups`` and ``group-cpu`` run on: new groups of the measured checkout."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager

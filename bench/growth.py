@@ -5,8 +5,6 @@ each, and 64 clients with 16. Measures only quorate unless --only names others. 
 sessions and large values, Redis for members.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from command_line import Progress, begin, cluster, comparison, finish, names, rotations

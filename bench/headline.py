@@ -1,7 +1,5 @@
 """The tables of docs/reference/performance.md and of the README, from the results of `overview`."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections import defaultdict

@@ -4,8 +4,6 @@ The idle things are open in one blocking client; the row "nothing" shows what th
 nodes take without them. The waiters are tasks of one asyncio client. All figures are CPU time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

@@ -12,8 +12,6 @@ That makes 8 multis, 3 listings, 6 reads and 3 events. The next insert begins wh
 done. Every answer and event is checked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

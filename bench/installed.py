@@ -8,8 +8,6 @@ Both clusters run at once, on the same interpreter, and short loads alternate be
 `against`. Each rotation starts new clusters.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The tree that the load generator fills in (``load/load.c``): its size, paths and values."""
 
-from __future__ import annotations
-
 KEYS = 100_000
 KEYS_PER_PARENT = 1_000
 VALUE_BYTES = 128

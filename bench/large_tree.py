@@ -9,8 +9,6 @@ Memory is the resident set of a node, above that of the empty node, after a rest
 without any answer while the tree grows, less the part in which the disk stood still too.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import time

@@ -11,8 +11,6 @@ immediately; real clients add their own backoff.
   transfer  leadership moves on request, and the leader goes on as a follower (quorate)
 """
 
-from __future__ import annotations
-
 import http.client
 import signal
 import sys

@@ -6,8 +6,6 @@ but the release of a lock is followed by ``WAIT 1``. A library is imported only 
 """
 
 # ruff: noqa: PLC0415
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -4,8 +4,6 @@ It runs against a server that answers at once. Exit code 1 above 20 microseconds
 other benchmarks would then measure the generator.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 

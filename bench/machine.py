@@ -3,8 +3,6 @@
 The kernel reports everything, so the servers need not cooperate and all systems are measured alike.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import tempfile

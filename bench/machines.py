@@ -3,8 +3,6 @@
 The figures depend on the model (docs/internals/groups-protocol.md), and not on this computer.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import plots

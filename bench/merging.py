@@ -4,8 +4,6 @@ Redis is one server without persistence, its fastest form. The crowd runs at the
 so that it leaves the nodes their share of the cores.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import os

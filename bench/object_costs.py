@@ -7,8 +7,6 @@ converted, a client writes one znode again and again, and notes its longest wait
 Exit code 1 if the upgrade causes an election, or a wait of more than 100 ms.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import statistics

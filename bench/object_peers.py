@@ -6,8 +6,6 @@ Reads a number of callers and of seconds from each line of standard input. The l
 callers in its own process and prints their latencies; the other nodes print an empty list.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -7,8 +7,6 @@ timers and with 1 ms. Also measured: a local read. For commands from a client, s
 Exit code 1 if a local read takes 1 us.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import statistics

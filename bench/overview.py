@@ -5,8 +5,6 @@ It runs parts of other benchmarks one after the other, and prints the tables of 
 idle machine, all systems, and a compiled checkout without uncommitted changes in src.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import sys

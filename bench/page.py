@@ -5,8 +5,6 @@
 Only the text between ``<!-- measured: SUBJECT -->`` and ``<!-- end -->`` is replaced.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import re

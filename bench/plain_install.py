@@ -4,8 +4,6 @@ Two clusters of this checkout run at once, and short loads alternate between the
 Run `make compiled` first.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ The colours have a contrast of at least 3:1 on white and on black. Text follows 
 browser's colour scheme.
 """
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any

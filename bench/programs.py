@@ -15,8 +15,6 @@ Loads:
   64-tasks      in one process; kazoo keeps 64 of its asynchronous calls outstanding
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

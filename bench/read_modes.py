@@ -4,8 +4,6 @@ Each rotation starts a fresh three-node cluster for each mode and runs every loa
 The CPU column is of the servers alone, so it tells the modes apart on a busy machine too.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from command_line import Progress, begin, cluster, comparison, finish

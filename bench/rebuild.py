@@ -5,8 +5,6 @@ groups have taken a write. The coordinator's machine is started again at once, a
 group on both dead machines has no majority without it, and is timed apart. The first stays dead.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

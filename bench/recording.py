@@ -5,8 +5,6 @@ Throughput is the mean of all rounds, so that rounds with a checkpoint count. Th
 and its newest segment is replayed.
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from statistics import mean
 

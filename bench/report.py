@@ -1,7 +1,5 @@
 """Formats benchmark results as text and Markdown tables, with one layout per subject."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Callable, Collection, Iterable

@@ -4,8 +4,6 @@ The first line describes the run: subject, date, machine and versions. Every oth
 measurement, as a flat object.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import math

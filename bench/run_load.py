@@ -4,8 +4,6 @@ The load generator is ``load/`` in C, compiled on first use. It prints "begin" a
 "end" around what it measures, and the servers' CPU time is read at the same moments.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

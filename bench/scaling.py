@@ -3,8 +3,6 @@
 The figures depend on the model, and not on this computer. `group-cpu` measures real processes.
 """
 
-from __future__ import annotations
-
 from command_line import Progress, finish, in_virtual_time, positive
 from results import Results, median
 

@@ -6,8 +6,6 @@ system's Python library fills in the tree.
 """
 
 # ruff: noqa: PLC0415
-from __future__ import annotations
-
 import asyncio
 import base64
 import secrets

@@ -5,8 +5,6 @@ frames, batch, Raft, messages, apply, replies. ``--profile`` lists the functions
 ``tests/repository/cost`` counts the instructions, calls, messages and syncs of the same work.
 """
 
-from __future__ import annotations
-
 import argparse
 import cProfile
 import pstats

@@ -8,8 +8,6 @@ A probe syncs a file of its own on the same disk. The part of a gap in which the
 counts as the disk's.
 """
 
-from __future__ import annotations
-
 import machine
 from command_line import Progress, begin, cluster, comparison, finish
 from run_load import Load, Work, measurements

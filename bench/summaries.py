@@ -1,7 +1,5 @@
 """Tables that are computed from results: ratios, and goals with their verdicts."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Callable, Iterator

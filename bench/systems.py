@@ -5,8 +5,6 @@ set, plus fsync and replication for Redis and a larger quota for etcd. A launche
 processes that it started.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

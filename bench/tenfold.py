@@ -5,8 +5,6 @@ log in memory. Each session also owns two znodes, and pings as with a timeout of
 see `large-tree`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 

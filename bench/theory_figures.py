@@ -3,8 +3,6 @@
 python bench theory-figures [--steps 3000] [--seeds 1000]
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 

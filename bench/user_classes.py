@@ -7,8 +7,6 @@ median rates, and the median and quartiles of the paired ratios. Callers are tas
 Exit code 1 if a user's class keeps less than half its rate for one caller, or 0.8 of it for 64.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

@@ -7,8 +7,6 @@
 run the sources until ``make compiled``.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ A leader that returns is replaced at once, and a killed one after half a second.
 has its work cancelled before another begins, and becomes a candidate again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -5,8 +5,6 @@ too long no longer holds it and does not know. So the store checks a *fence*, wh
 every grant, and refuses an older one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -3,8 +3,6 @@
 A worker is a member until it leaves the block or dies. This program uses the blocking client.
 """
 
-from __future__ import annotations
-
 import sys
 
 import quorate

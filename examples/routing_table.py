@@ -4,8 +4,6 @@ The table and the feed's cursor are saved in one file, which is replaced atomica
 that crashes at any point neither skips a change nor applies one twice to the saved table.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

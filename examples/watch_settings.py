@@ -4,8 +4,6 @@ Each process follows the settings. A writer uses `update`, so concurrent edits c
 overwrite each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

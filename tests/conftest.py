@@ -5,8 +5,6 @@ them; nodes that tests start run what ``make compiled`` made, if it is there. An
 ``QUORATE_PURE`` in the environment runs it in the tests' process, too.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

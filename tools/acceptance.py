@@ -5,8 +5,6 @@ the docstring of the test's module. ``python tools/acceptance.py --write`` write
 tidy test fails when the page and the tests disagree, or a test names an id that is not on the list.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

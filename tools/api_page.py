@@ -4,8 +4,6 @@ In the repository a page has the signature and the summary of each name. For the
 becomes an instruction to mkdocstrings, which shows types and whole docstrings.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

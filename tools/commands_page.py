@@ -1,7 +1,5 @@
 """Writes commands.md from the help of every command: ``python tools/commands_page.py``."""
 
-from __future__ import annotations
-
 import inspect
 import textwrap
 from collections import Counter

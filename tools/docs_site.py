@@ -10,8 +10,6 @@ The pages are written for a repository browser. So Zensical is given a copy in w
 The navigation is the table of contents in docs/index.md. A dead link fails the build.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -1,7 +1,5 @@
 """Writes events.md from the catalogue of log events: ``python tools/events_page.py``."""
 
-from __future__ import annotations
-
 import logging
 import re
 from pathlib import Path

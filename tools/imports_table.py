@@ -4,8 +4,6 @@ A row has the first line of the package's docstring, and the packages that it im
 functions and for type checking. Rows are in the order of the layers in pyproject.toml.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

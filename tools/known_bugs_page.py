@@ -4,8 +4,6 @@ The last cell of a row begins with the scenarios that carry its number (``test_k
 mutants that make them fail. A remark after that, and all other cells, are written by hand.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import defaultdict

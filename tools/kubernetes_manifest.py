@@ -1,7 +1,5 @@
 """Writes deploy/kubernetes/ from the Helm chart: ``python tools/kubernetes_manifest.py``."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

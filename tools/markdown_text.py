@@ -1,7 +1,5 @@
 """Turns the plain text of help and docstrings into Markdown, for the generated pages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

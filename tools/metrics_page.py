@@ -1,7 +1,5 @@
 """Writes metrics.md from the catalogue of metrics: ``python tools/metrics_page.py``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from markdown_text import page, prose, table

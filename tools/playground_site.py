@@ -6,8 +6,6 @@ The page is made of ``tools/playground/`` and the run page's assets. Pyodide is 
 ``npm pack``, so from the registry that npm is configured for, and kept in ``build/pyodide``.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Writes settings.md from the table of settings: ``python tools/settings_page.py``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from markdown_text import page, prose

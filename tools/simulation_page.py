@@ -1,7 +1,5 @@
 """The tables of faults.md and workloads.md: ``python tools/simulation_page.py``."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

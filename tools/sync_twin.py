@@ -5,8 +5,6 @@
 ``test_sync_twin.py`` compares. Whoever changes the client runs this and commits both.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

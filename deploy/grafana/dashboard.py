@@ -7,8 +7,6 @@ Edit the panels here, not in the JSON. A test compares the file
 with what this prints, and every metric's name with what nodes export.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

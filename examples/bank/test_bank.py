@@ -10,8 +10,6 @@ test is expected to fail; what a failure looks like is shown by
     .venv/bin/pytest examples/bank/test_bank.py --runxfail
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Writes output from a thread, so that a reader who stalls costs lines and no time."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import AnyStr, Final

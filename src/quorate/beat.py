@@ -7,8 +7,6 @@ Rejected alternative: electing one beat. Each machine's file would have other la
 standby that takes over would repeat or skip entries.
 """
 
-from __future__ import annotations
-
 import os
 from bisect import bisect_right
 from concurrent.futures import ThreadPoolExecutor

@@ -33,8 +33,6 @@ Client errors (``NoNode``, ``ConnectionLost`` ...) are in ``client/errors.py``.
 Invariant: no error of this tree is ever swallowed; the node answers, closes a connection or stops.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

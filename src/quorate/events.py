@@ -6,8 +6,6 @@ Text lines, JSON lines and the table in docs/reference/events.md are generated f
 Invariant: every ``log`` passes all fields that the message uses; a missing one raises.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 from logging import CRITICAL, DEBUG, ERROR, INFO, WARNING

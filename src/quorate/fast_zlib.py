@@ -3,8 +3,6 @@
 Both give the same checksums and read each other's streams, but they compress to different bytes.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Forks a process that may have threads, for callers whose child needs none of their locks."""
 
-from __future__ import annotations
-
 import os
 import warnings
 from contextlib import suppress

@@ -11,8 +11,6 @@ Instead each side announces itself, then looks for the other, and steps back if 
 Every import of quorate loads this module, so it imports very little.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -3,8 +3,6 @@
 Systems are told apart by what they have and not by name, so that tests can imitate them.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """Keeps other people's text from acting on a terminal, or from passing for a line of a log."""
 
-from __future__ import annotations
-
 
 def printable(text: str) -> str:
     """Escape control characters, line breaks and whatever else is invisible."""

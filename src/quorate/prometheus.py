@@ -8,8 +8,6 @@ Invariants:
     * a counter's name ends in ``_total``, a time is in seconds, a size in bytes
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

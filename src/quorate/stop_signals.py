@@ -5,8 +5,6 @@ handler is always installed. Before the node serves, it exits at once: nothing i
 that is as safe as a crash. Every import of quorate loads this module, so it imports very little.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """Describes exceptions of users' code without raising another."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

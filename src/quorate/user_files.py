@@ -1,7 +1,5 @@
 """Files that users name: paths as they type them, and reading with a limit."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

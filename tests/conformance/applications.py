@@ -1,7 +1,5 @@
 """Finds, builds and runs what ``install_applications`` installs, and reads works-with.md."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -12,8 +12,6 @@ appended to the file ``KAZOO_SUITE_REPORT``, so that a killed run still names th
 Loaded with ``pytest -p conformance.kazoo_plugin``.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

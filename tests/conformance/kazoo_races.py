@@ -5,8 +5,6 @@ machine they then fail against any server. Each race is closed here, for the tes
 waiting for what the test assumes. No assertion is changed, and no test is repeated.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -5,8 +5,6 @@ are written for other settings than ours, and whatever happens to them, nothing 
 ``kazoo_plugin`` is what happens inside. The whole run is killed after ``SECONDS_MAX``.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import os

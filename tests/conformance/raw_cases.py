@@ -4,8 +4,6 @@ It is encoded without quorate's code. Each case gets a session and a subtree of 
 znodes of ``FIXTURE``; ``ROOT`` in a request stands for that subtree.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Iterator
 from hashlib import sha1

@@ -4,8 +4,6 @@ Zxids, dates and session ids differ between servers, so a transcript keeps their
 order. Lists of names are sorted; everything else is compared byte for byte.
 """
 
-from __future__ import annotations
-
 import socket
 from io import BytesIO
 from struct import calcsize, pack, unpack

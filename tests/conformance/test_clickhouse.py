@@ -1,7 +1,5 @@
 """Two ClickHouse servers with the replicated table of docs/reference/works-with.md."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

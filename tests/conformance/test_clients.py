@@ -1,7 +1,5 @@
 """The client examples of docs/reference/works-with.md, and what client libraries parse."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The unmodified ZooKeeper client kazoo passes its own test-suite against quorate (ZK-12)."""
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import sys

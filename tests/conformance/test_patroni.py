@@ -1,7 +1,5 @@
 """Two PostgreSQL servers under Patroni, with the settings of docs/reference/works-with.md."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """tooz, APScheduler's job store and aiozk, as docs/reference/works-with.md describes them."""
 
-from __future__ import annotations
-
 import re
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """A node answers raw requests as Debian's ZooKeeper does, except where the manual says so."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

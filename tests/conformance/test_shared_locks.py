@@ -1,7 +1,5 @@
 """quorate's locks and Curator's on one path."""
 
-from __future__ import annotations
-
 import socket
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Two SolrCloud servers, started as docs/reference/works-with.md shows."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

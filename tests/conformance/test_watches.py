@@ -5,8 +5,6 @@ prints ``ready``, and then prints ``TYPE PATH`` for each event. The same tests r
 which shows that they expect the right events.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections import defaultdict

@@ -4,8 +4,6 @@ Each command is a file of the same name in this directory. Its exit code is 1 wh
 that clients were promised. ``make test-long`` runs short versions of most of them.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

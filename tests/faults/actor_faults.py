@@ -8,8 +8,6 @@ order; SIGTERM ends a process with 0. Jobs that were set aside are retried at th
 have happened once. Exit code 1 on any violation; the logs are then kept.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

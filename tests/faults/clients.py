@@ -3,8 +3,6 @@
 Workloads know nothing of faults. Every method may be called from any thread.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 import math

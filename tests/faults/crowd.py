@@ -6,8 +6,6 @@ its node closes the connection it goes to the next one with its session; a sessi
 ends the measurement.
 """
 
-from __future__ import annotations
-
 import errno
 import select
 import socket

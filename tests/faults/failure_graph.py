@@ -8,8 +8,6 @@ writes; one whose node dies goes elsewhere. Printed for each event: the longest 
 which no write was answered. Exit code 1 when that was more than two seconds.
 """
 
-from __future__ import annotations
-
 import math
 import selectors
 import socket

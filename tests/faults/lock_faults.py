@@ -10,8 +10,6 @@ The seed gives the same faults, not the same interleaving. Exit code 1 on any vi
 and logs are then kept.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -13,8 +13,6 @@ The seed gives the same clients and faults, not the same interleaving. It prints
 round and a table at the end. Exit code 1 on any violation.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """The faults of real nodes. Each is a context manager, and lasts as long as its block."""
 
-from __future__ import annotations
-
 import http.client
 import random
 import signal

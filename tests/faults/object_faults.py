@@ -8,8 +8,6 @@ applied twice, every parked call of a surviving program is served once, no call 
 fails, and the members end with equal objects. Exit code 1 on any violation.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import signal

@@ -10,8 +10,6 @@ Exit code 1 when throughput fell below 90 % of its peak as more was asked for, l
 or the same load needed more memory when it was repeated. ``--quick``: a minute.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

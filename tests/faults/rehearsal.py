@@ -11,8 +11,6 @@ the manual shows. In the last third no process ends, so that its memory can be j
 Exit code 1 on any violation; the logs and the disks are then kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -6,8 +6,6 @@ it is removed, as behind a load balancer. Exit code 1 if an acknowledged write i
 sees an error, or no write is acknowledged for half a second.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from pathlib import Path

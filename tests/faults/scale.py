@@ -15,8 +15,6 @@ Costs are CPU time of the nodes' processes, so other work on the machine disturb
 an idle machine. Exit code 1 when a goal is missed.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import statistics

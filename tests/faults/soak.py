@@ -12,8 +12,6 @@ Exit code 1 when an answer was wrong, a connection was lost, or leadership chang
 checked by reading: the growth is that of the second half, when trees and caches are warm.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

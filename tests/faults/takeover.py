@@ -9,8 +9,6 @@ over the interval between two heartbeats. Nodes and clients have default setting
 Exit code 1 if a median exceeds its limit or a waiter took over too early.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 import statistics

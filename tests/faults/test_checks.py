@@ -1,7 +1,5 @@
 """The checks of the workloads: each accepts what is right and reports what is wrong."""
 
-from __future__ import annotations
-
 import random
 import socket
 import struct

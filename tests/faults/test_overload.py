@@ -1,7 +1,5 @@
 """overload.py complains about each thing that must not happen, and only then."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

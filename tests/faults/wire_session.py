@@ -11,8 +11,6 @@ timeout.
 Blocking, for one thread; only ``cut`` may be called from another.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import random

@@ -5,8 +5,6 @@ one with the keys of all, and an object whose keys are data by one with the key 
 question that must fail, the exit code or the HTTP status is recorded.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

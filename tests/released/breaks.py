@@ -4,8 +4,6 @@ Additions are allowed: a new name, an optional parameter, a further word or key.
 is reported in one sentence that names it and says how to keep old programs working.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator, Mapping
 from typing import Any

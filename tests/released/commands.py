@@ -1,7 +1,5 @@
 """Runs commands of ``quorate`` in this process, which is quicker than starting one."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from unittest.mock import patch

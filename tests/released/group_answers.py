@@ -1,7 +1,5 @@
 """Collects what ``answers.py`` does for groups, machines, actors, jobs and merging values."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

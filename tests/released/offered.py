@@ -17,8 +17,6 @@ switches. Default sizes, times and limits are left out, because a release may tu
 are in ``_RELIED_ON``.
 """
 
-from __future__ import annotations
-
 import dis
 import inspect
 import json

@@ -3,8 +3,6 @@
 Real nodes add the event loop, threads and sockets; ``test_data.py`` starts some as well.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

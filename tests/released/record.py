@@ -15,8 +15,6 @@ have programs and data like it.
     application/        the same for groups, actors, jobs and merging values (stored_application.py)
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

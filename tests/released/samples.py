@@ -5,8 +5,6 @@ older one. So both directions are tested: this release decodes old samples to th
 encodes the same values to the same bytes.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.cluster.peer_checks import Refusal, decode_verdict, encode_verdict

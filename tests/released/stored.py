@@ -13,8 +13,6 @@ therefore addresses on which no test listens (``StoredCluster``); tests move the
 (``MovedCluster``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha256
 from pathlib import Path

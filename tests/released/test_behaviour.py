@@ -4,8 +4,6 @@ A real node of each release answers the calls of ``compared_calls.py``. Then thi
 its directory and answers them too, for new objects and for objects that the old one has stored.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 ``stored.py`` made them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

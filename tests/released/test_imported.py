@@ -1,7 +1,5 @@
 """``quorate import --from-backup`` with the backups that releases have saved."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from zipfile import ZipFile

@@ -4,8 +4,6 @@
 call, a shipped class, ``quorate.now()`` or ``quorate.random()`` gives another result than it gave.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import struct

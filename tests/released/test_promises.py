@@ -7,8 +7,6 @@ Not promised, so a release may change them on purpose: sizes, times and limits b
 few in ``offered.py`` that clients rely on), the words of messages, the order of keys and rows.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The logs and backups that a release wrote can be rewound and searched."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from zipfile import ZipFile

@@ -1,7 +1,5 @@
 """Nodes of this release and of earlier ones understand each other's messages and files."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, get_args

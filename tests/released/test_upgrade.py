@@ -1,7 +1,5 @@
 """Real nodes of the last release are upgraded one at a time, while its clients go on working."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

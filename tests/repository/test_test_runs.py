@@ -1,7 +1,5 @@
 """What a run of the tests relies on: tiers, ports, and the evidence of a failure."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

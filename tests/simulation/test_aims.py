@@ -1,7 +1,5 @@
 """A default campaign draws every workload and engine, and reports the situations it reaches."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

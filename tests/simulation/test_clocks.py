@@ -1,7 +1,5 @@
 """Wrong clocks and mixed releases in virtual time: dates, TTLs, sessions and the feature level."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

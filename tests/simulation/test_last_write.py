@@ -1,7 +1,5 @@
 """Power fails everywhere, and last writes are torn; with every engine."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

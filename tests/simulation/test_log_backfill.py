@@ -1,7 +1,5 @@
 """All logs of a cluster are damaged at once, at different places: the nodes backfill each other."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.cluster.backfill import Timeouts

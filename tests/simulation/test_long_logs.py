@@ -1,7 +1,5 @@
 """Logs that do not fit into memory, under faults: whoever lags is served from virtual disks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

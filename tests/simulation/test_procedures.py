@@ -1,7 +1,5 @@
 """The client's procedures and the supervisors against real services, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

@@ -3,8 +3,6 @@
 For more seeds: ``PYTHONPATH=tests python tests/simulation/test_rewind.py FIRST END``.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections import Counter

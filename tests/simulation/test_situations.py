@@ -1,7 +1,5 @@
 """Runs reach every named situation: seeds of the default campaign, or a script for the rarest."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

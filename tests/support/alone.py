@@ -6,8 +6,6 @@ These tests run first and in a row, because cores idle each time that the worker
 Tests with a time limit of their own come next: at the end of a run, cores would idle beside them.
 """
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

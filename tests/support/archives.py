@@ -1,7 +1,5 @@
 """A node's archive and log, read as one log by the code that reads a log at start."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from quorate.lab.simulation.model.disk import VirtualDisk

@@ -1,7 +1,5 @@
 """Mutants of audits and rests, which guard classes that run in the nodes; unit tests catch them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.lab.mutants.mutant import Group

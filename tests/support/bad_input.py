@@ -5,8 +5,6 @@ answer. ``WAITS``: nothing happens until a timeout. A number: the error of the r
 after which the connection goes on.
 """
 
-from __future__ import annotations
-
 from struct import pack
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 For the blocking client, the scenario's module is translated as the client itself is.
 """
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import inspect

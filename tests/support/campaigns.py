@@ -1,7 +1,5 @@
 """Campaigns as real processes, and a Dask cluster on loopback for them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

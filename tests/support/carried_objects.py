@@ -1,7 +1,5 @@
 """An object in a runner, and a node's copy that follows it by its changes alone."""
 
-from __future__ import annotations
-
 from copy import copy
 from typing import Any
 

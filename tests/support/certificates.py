@@ -1,7 +1,5 @@
 """Certificates for tests, good and bad ones, from an authority made for the test."""
 
-from __future__ import annotations
-
 import datetime as dt
 import ssl
 from pathlib import Path

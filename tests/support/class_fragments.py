@@ -4,8 +4,6 @@ In a statement, ``$`` is the field and ``@`` another field of the same kind; ``k
 ``n`` a small number. A statement may fail, as ``$.pop()`` does when the field is empty.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 PRELUDE = """\

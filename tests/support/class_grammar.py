@@ -1,7 +1,5 @@
 """Writes a class from a seed, with its later edits and a story of what happens to its objects."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 from textwrap import indent

@@ -1,7 +1,5 @@
 """The clusters that tests share. tests/process/conftest.py says how to use one, and to add one."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 import time

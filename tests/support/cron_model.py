@@ -1,7 +1,5 @@
 """cron(8) as a daemon that wakes every minute and looks at its clock."""
 
-from __future__ import annotations
-
 import random
 from datetime import UTC, datetime, timedelta, tzinfo
 

@@ -4,8 +4,6 @@ The same cluster, checkers and connections as a drawn run, but what happens and 
 caller: connect, send bytes, crash a node, let time pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What acceptance tests do with a virtual ensemble again and again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.consensus.settings import EngineSettings

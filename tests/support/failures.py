@@ -5,8 +5,6 @@ The evidence is the page of a simulated run, or the logs of the real nodes: file
 three runs later, and a machine that runs CI may keep only the checkout.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A scripted engine: records events, hands out the effects a test puts in."""
 
-from __future__ import annotations
-
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Effects, EngineStatistics, Leadership
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotMeta

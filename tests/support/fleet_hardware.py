@@ -1,7 +1,5 @@
 """A simulated fleet with limited processors and bandwidth, for measurements."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Scripts that measure a simulated fleet in virtual time, for tests and benchmarks."""
 
-from __future__ import annotations
-
 from bisect import bisect
 from itertools import pairwise
 from typing import Final, NamedTuple

@@ -16,8 +16,6 @@ Invariants:
     * safety is checked at every effect
 """
 
-from __future__ import annotations
-
 import copy
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The trees of several groups, spoken to in frames: no service, no client, no network."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import count
 from typing import Any, NamedTuple

@@ -9,8 +9,6 @@
         groups[2].start()
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ Used by tests with real processes and by ``bench/``. It touches processes that i
 itself and no others, and every wait has an end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -6,8 +6,6 @@ at the end of a run, and ``--renew-hints`` writes the seeds that were found into
 A table has a row ``NAME SEED REMARK`` for each thing to show; ``#`` begins a comment line.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain

@@ -1,7 +1,5 @@
 """Installs a wheel without the network, and runs the installed ``quorate`` as a user does."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Helpers for scripted scenarios of the engines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -5,8 +5,6 @@ apply on any node shows as a different list. (FoundationDB's advice: choose an i
 error breaks.)
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable, Iterator
 

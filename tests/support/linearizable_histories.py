@@ -4,8 +4,6 @@ The histories are legal by construction until a result is exchanged. The brute-f
 all orders: no memo, no mask, nothing left out but what the definition forbids.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Hashable, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 kazoo's ``start`` is the readiness check: it returns when a node serves, or times out.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

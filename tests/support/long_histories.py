@@ -1,7 +1,5 @@
 """Long register histories of concurrent clients, in every file format."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

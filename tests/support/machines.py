@@ -1,7 +1,5 @@
 """Real ``quorate machine`` processes, each on a loopback host of its own with the same ports."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil

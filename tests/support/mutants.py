@@ -7,8 +7,6 @@ its test, as a function that takes ``Patches``.
 For a mutant that few seeds catch, ``tests/simulation/mutants/caught.txt`` may name such a test.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 

@@ -1,7 +1,5 @@
 """DNS for tests and measurements: queries to loopback, members to kill, and malformed packets."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -4,8 +4,6 @@ A node collects the young only (``quorate.node.memory``), so what may live long 
 cycle.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Members that share a log and run their audits and switches, without consensus or a network."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of replicated objects that need a rare coincidence: scripts catch them, seeds do not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.client.core import requests

@@ -1,7 +1,5 @@
 """Two replicas with objects: one never stops, the other is restored before every write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
 from itertools import count

@@ -1,7 +1,5 @@
 """Work that the first worker of a test run does for all."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

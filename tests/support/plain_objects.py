@@ -4,8 +4,6 @@ Nothing here uses ``quorate.objects``. Values are compared as texts, so they can
 processes and from other imports of the same source.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import functools

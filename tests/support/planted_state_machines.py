@@ -1,7 +1,5 @@
 """State machines with one planted bug each, what the report must say, and correct ones."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

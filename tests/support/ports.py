@@ -5,8 +5,6 @@ run, runs in other checkouts and benchmarks therefore never share a port, not ev
 down and its ports look free.
 """
 
-from __future__ import annotations
-
 import atexit
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Runs the command lines of a page in a copy of its example."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess

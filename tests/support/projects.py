@@ -1,7 +1,5 @@
 """Small Python projects in a temporary directory, imported into the test's own process."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Iterator, Mapping

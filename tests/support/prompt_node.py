@@ -1,7 +1,5 @@
 """An asyncio client, and a node on its event loop that answers at once."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

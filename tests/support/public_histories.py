@@ -8,8 +8,6 @@ The data are public and not part of this repository: ``test_data`` of
 https://github.com/anishathalye/porcupine and ``data`` of https://github.com/jepsen-io/knossos.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from pathlib import Path

@@ -6,8 +6,6 @@ passes only by ``advance``. The invariants run after every step, every message g
 codec, and every read barrier is compared with what was committed anywhere when the read was asked.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields

@@ -1,7 +1,5 @@
 """Checks the guarantees of Raft's Fig. 3 across the nodes of a scripted cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from quorate.consensus.entry import Entry, EntryKind

@@ -1,7 +1,5 @@
 """Random schedules for a Raft cluster; the seed is the whole identity of a run."""
 
-from __future__ import annotations
-
 from quorate.consensus.engine import PeerClosed, PeerOpened
 from quorate.consensus.settings import EngineSettings
 from support.raft_cluster import Generator, Letter, RaftCluster

@@ -24,8 +24,6 @@ commands; the lines up to the next empty line are what happened. Commands:
     status [n1 ...]    logs    network    same     what it looks like now; all logs are equal
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The sources of earlier releases, from the repository's history."""
 
-from __future__ import annotations
-
 import compileall
 import re
 import subprocess

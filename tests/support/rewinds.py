@@ -1,7 +1,5 @@
 """Helpers for tests of ``snapshot rewind`` and ``log find``."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Runs a program from standard input as ``python -m asyncio`` would: ``await`` works anywhere."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import builtins

@@ -1,7 +1,5 @@
 """The client's half of SASL DIGEST-MD5, written from RFC 2831 and not from our server."""
 
-from __future__ import annotations
-
 import re
 from hashlib import md5
 

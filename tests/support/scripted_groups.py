@@ -1,7 +1,5 @@
 """Groups that answer a client's router as a test tells them to, in virtual time."""
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 ``/gN`` is placed with group N, and ``/s`` is spread. Each step takes a millisecond.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import defaultdict, deque

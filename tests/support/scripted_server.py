@@ -4,8 +4,6 @@ It answers each write when the script says so, rightly unless told otherwise, an
 how long it can have taken. It runs in a thread of its own.
 """
 
-from __future__ import annotations
-
 import heapq
 import selectors
 import socket

@@ -1,7 +1,5 @@
 """A service that answers a client's session core as a test tells it to, in virtual time."""
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Simulated runs by seed, for tests."""
 
-from __future__ import annotations
-
 import re
 import traceback
 from dataclasses import replace

@@ -5,8 +5,6 @@ that a request costs between the bytes that arrive and the bytes that leave happ
 every time; real nodes add system calls, wake-ups and fsyncs.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 

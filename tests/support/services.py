@@ -3,8 +3,6 @@
 They are started by the launcher contract of tests/conformance/README.md.
 """
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

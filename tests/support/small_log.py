@@ -1,7 +1,5 @@
 """A store whose log has several files after a few entries, and spare ones."""
 
-from __future__ import annotations
-
 from quorate.consensus.entry import Recovered
 from quorate.lab.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings

@@ -1,7 +1,5 @@
 """Scripted runs of the ``snapshots`` workload."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from typing import NamedTuple

@@ -4,8 +4,6 @@
 flight; whatever comes back at the next start must be one of the states it accepts.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, replace
 

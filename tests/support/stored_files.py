@@ -1,7 +1,5 @@
 """Whole files on a virtual disk: written so that they last, and read back."""
 
-from __future__ import annotations
-
 from quorate.lab.simulation.model.disk import VirtualDisk, VirtualFile
 
 

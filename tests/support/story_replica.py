@@ -5,8 +5,6 @@ As a program it reads stories of ``class_grammar.py``, one a line, and prints a 
     python -m support.story_replica NUMBER DIRECTORY
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import sys

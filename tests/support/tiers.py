@@ -8,8 +8,6 @@ The long tier has every other test, and repeats the short tier's real nodes, bec
 compiled. ``--few-seeds`` shortens each sweep; every test function still runs.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

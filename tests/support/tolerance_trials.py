@@ -8,8 +8,6 @@ Writes must go on.
 Invariant: one seed fixes a trial up to the verdict, whichever nodes are failed after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial

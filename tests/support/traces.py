@@ -1,7 +1,5 @@
 """OpenTelemetry's real SDK as the global provider of one test, with its spans in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The real mover on bare trees, one request at a time, so that a test can act between any two."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -12,8 +12,6 @@ ones on the page must be equal in the run, and different ones different. In a co
 the real id of node 2, which the pages show as 4102, and a count after ``--until`` is the real one.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Cuts and reads in views, for the callers of ``group_trees``."""
 
-from __future__ import annotations
-
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.cuts import CutAnswer, encode_cut, encode_in_view, read_answer
 from quorate.protocol.jute import Reader

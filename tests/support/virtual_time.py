@@ -11,8 +11,6 @@ The test and all its clients share one event loop. Time passes only while every 
 each run of a test is the same. There are no threads, so ``asyncio.to_thread`` raises.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """Starts ``quorate worker`` on free loopback ports, for ``bench/`` and ``tests/faults``."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path

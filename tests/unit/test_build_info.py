@@ -1,7 +1,5 @@
 """Which commit runs: read from a wheel's file or from git's own, and otherwise left out."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

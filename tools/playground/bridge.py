@@ -1,7 +1,5 @@
 """The Python side of the playground's web worker: requests and replies are JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ An undo replaces the fields by copies. An index in a ``_`` attribute would then 
 nobody saves. A value that the fields share with a global would carry changes to other actors.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -1,7 +1,5 @@
 """What a method's bytecode says about it, from which a worker chooses how to run it."""
 
-from __future__ import annotations
-
 import dis
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Checks an actor's class, finds its methods, and encodes its state as replicated objects do."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from annotationlib import Format

@@ -1,7 +1,5 @@
 """What the methods of an actor call: ``actor``, ``send``, ``remind`` and their like."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta

@@ -7,8 +7,6 @@ does not count: it may run for ever, as the reader of a connection does.
 ``work_starts.py`` reports the work, and ``work_reach.py`` says what it can do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections.abc import Callable, Iterator

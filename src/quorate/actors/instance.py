@@ -3,8 +3,6 @@
 A method that can suspend runs in an asyncio task. Any other runs at once, which saves that cost.
 """
 
-from __future__ import annotations
-
 from asyncio import CancelledError, Task, current_task, get_running_loop
 from collections.abc import Callable, MutableMapping, MutableSequence, Sequence
 from contextvars import copy_context

@@ -5,8 +5,6 @@ undo, and the next command would save that. Neither they nor their threads can b
 certain, so the activation ends, and they keep an object that nobody saves.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """A user's object in memory: keeps its fields equal to a stored state, and shared with nothing."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """A worker's metrics, read from its core at scrape time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

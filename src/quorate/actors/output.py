@@ -1,7 +1,5 @@
 """Keeps a stalled reader of standard output or error from stopping a worker's event loop."""
 
-from __future__ import annotations
-
 import atexit
 import io
 import logging

@@ -4,8 +4,6 @@ It takes a worker's own steps up to the point where a method or hook would run. 
 ``__post_init__``, validators and ``upgrade`` do run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

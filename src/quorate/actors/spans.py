@@ -4,8 +4,6 @@ Each run has a copy of the worker's context variables, and its span is current o
 commands that share a save do not see each other's spans or baggage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.actors.core.method_run import MethodRun

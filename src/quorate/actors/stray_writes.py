@@ -14,8 +14,6 @@ attribute can override. That override exists only during a watch.
 Threads have no steps, so they are not watched; ``FencedWork`` waits for those of a command.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Judges from its arguments and its bytecode whether background work can harm a later command."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import re

@@ -5,8 +5,6 @@ wraps ``Thread.start``, the ``submit`` of executors, and its loop's ``create_tas
 outside a command pass through unchanged. ``WatchedLoop`` passes the timers on.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -18,8 +18,6 @@ A long history is traversed once, to save checkpoints: all configurations possib
 of returns. The searches of steps 1 and 2 resume from these, at a cost independent of length.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Hashable, Sequence
 from contextlib import suppress

@@ -13,8 +13,6 @@ Invariants:
     * nothing is evaluated or resolved
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from sys import intern

@@ -11,8 +11,6 @@ Invariants:
     * control characters in the history never reach the terminal
 """
 
-from __future__ import annotations
-
 import textwrap
 from typing import Any, Final
 

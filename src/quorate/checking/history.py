@@ -13,8 +13,6 @@ Invariants:
       only operations with equal timestamps can overlap within a process (``ordering.py``)
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 UNKNOWN_RETURN: Final = 1 << 62

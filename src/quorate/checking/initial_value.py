@@ -4,8 +4,6 @@ Many tests set their object to 0 before they record. It is only a hint, and neve
 a value out of nowhere may as well be the bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from typing import Any
 

@@ -12,8 +12,6 @@ value means what ``quorate check --models`` says.
 Invariant: a history of another kind of test that has the same functions is refused, not checked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

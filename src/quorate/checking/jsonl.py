@@ -16,8 +16,6 @@ Invariants:
       comparisons would depend on the order of their keys
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any, Final, NoReturn

@@ -10,8 +10,6 @@ The model is inferred from the function names. An ``:ok`` of ``cas`` repeats the
 result becomes True. ``jepsen.py`` has the other conventions.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final, NoReturn
 

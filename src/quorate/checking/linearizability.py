@@ -14,8 +14,6 @@ results determine their order needs about one configuration per operation. Memor
 per memoized configuration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Final
 

@@ -10,8 +10,6 @@ Invariants that the checker relies on:
       operation never took effect
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, Final, Protocol
 

@@ -6,8 +6,6 @@ processes say nothing about order, so such operations become concurrent.
 Invariant: an operation precedes another only if their timestamps or their common process say so.
 """
 
-from __future__ import annotations
-
 from itertools import groupby, pairwise
 from operator import attrgetter
 

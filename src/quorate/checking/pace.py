@@ -4,8 +4,6 @@ The checker reads no clock. Every loop whose length depends on the history repor
 ``Pace``, which calls ``Budget.is_over`` at intervals and raises once that returns True.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final, TypeVar

@@ -9,8 +9,6 @@ Invariants (an event that breaks one raises BadInput):
     * after an unknown outcome a process never calls again (it could still have a call in flight)
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple, NoReturn
 
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation

@@ -12,8 +12,6 @@ unknown outcome. ``jepsen.py`` has the other conventions.
 Lines that are not operations are skipped; one that contains part of an operation is rejected.
 """
 
-from __future__ import annotations
-
 import re
 from calendar import timegm
 from typing import Any, Final, NoReturn

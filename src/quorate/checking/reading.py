@@ -7,8 +7,6 @@ Invariants:
     * the model is never guessed if two candidates could give different verdicts
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -13,8 +13,6 @@ Invariants:
     * no process calls again after an unknown outcome
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -36,8 +36,6 @@ search proves that no linearization exists.
   completion that the other has.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Generator, Hashable, Sequence

@@ -23,8 +23,6 @@ places for deleted keys returns [null, 0]. That counts as the earliest matching 
 one of unknown outcome, whose place then stays unknown.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
 from itertools import pairwise

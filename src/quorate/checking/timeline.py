@@ -4,8 +4,6 @@ The page is self-contained: styles and SVG are inline, there is no script, and i
 policy blocks all loading. It has light, dark and print styles. All history content is escaped.
 """
 
-from __future__ import annotations
-
 from html import escape
 from typing import Final
 

@@ -5,8 +5,6 @@ order has a numbered linearization point; the ribbon below shows the state after
 that cannot come next are red. ``timeline.py`` defines the CSS. All history content is escaped.
 """
 
-from __future__ import annotations
-
 from html import escape
 from typing import Final
 

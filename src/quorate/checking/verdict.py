@@ -4,8 +4,6 @@
 ``explain.py`` and ``timeline.py`` render them as text and HTML.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from enum import Enum

@@ -1,7 +1,5 @@
 """``quorate calm``: shows the analysis of a class as a table, as JSON or as a picture."""
 
-from __future__ import annotations
-
 import json
 import sys
 from contextlib import redirect_stdout

@@ -4,8 +4,6 @@ Reads the files, enforces time and memory limits, and prints. ``checking/`` has 
 search and rendering.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 import time

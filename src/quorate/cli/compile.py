@@ -1,7 +1,5 @@
 """``quorate compile``: compile the request path of this installation."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

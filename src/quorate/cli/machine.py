@@ -1,7 +1,5 @@
 """``quorate machine``: run the replicas that are placed on this machine."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable

@@ -11,8 +11,6 @@ Exit codes: 0 success; 1 negative result (``status`` without a quorum, ``up`` lo
 and ``jobs``, ``worker`` and ``actors`` list their own in their help.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import io

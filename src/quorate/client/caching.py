@@ -3,8 +3,6 @@
 Only that loop changes a ``CacheCore``, so callers in other threads need no lock.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from copy import copy
 from functools import partial

@@ -3,8 +3,6 @@
 Cancellations are counted as in ``asyncio.timeout``, so one from outside is never mistaken for ours.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The monotonic clock of real clients, which also counts the time of a system suspend."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """``connect``: makes a client from its arguments."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Turns the data of a followed znode into a value, and keeps the last good one."""
 
-from __future__ import annotations
-
 import codecs
 import inspect
 import json

@@ -1,7 +1,5 @@
 """Helpers for the connections of both clients: addresses, errors, resets and forks."""
 
-from __future__ import annotations
-
 import concurrent.futures.thread  # noqa: F401 - see below
 import encodings.idna  # noqa: F401 - a lookup would import both, unknown to a fork (late_imports.py)
 import errno

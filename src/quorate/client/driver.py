@@ -11,8 +11,6 @@ If the cluster turns out to be one of several groups, a router takes all further
 then keeps a connection for each of the router's cores, on the same loop and with one timer.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -7,8 +7,6 @@ one future, and only a connection attempt needs a task.
 A closed engine can be opened again, on any loop. It is reset in place, since recipes refer to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -4,8 +4,6 @@ Every engine is an ``Environment``, and the client asks only its engine. The sim
 of its clients virtual time and a seed, and real clients in the same process are not affected.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import time

@@ -1,7 +1,5 @@
 """``Feed``: the changes of a subtree with their values, in order and without a gap."""
 
-from __future__ import annotations
-
 import weakref
 from typing import Self
 

@@ -4,8 +4,6 @@ A request belongs to its feed, not to a caller. So a reader's timeout or cancell
 and the load of a large subtree goes on meanwhile.
 """
 
-from __future__ import annotations
-
 from copy import copy
 from functools import partial
 

@@ -9,8 +9,6 @@ Only ``Lock`` makes these spans, so the locks inside caches, jobs and actors hav
 Invariant: no exporter runs in the blocking client's thread, whose heartbeats it could delay.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import suppress

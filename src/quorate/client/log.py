@@ -4,8 +4,6 @@ Closing logs nothing: a signal handler may close the blocking client while the i
 holds a logging handler's lock.
 """
 
-from __future__ import annotations
-
 import logging
 import traceback
 import weakref

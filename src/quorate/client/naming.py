@@ -1,7 +1,5 @@
 """Turns arbitrary text into znode names, and makes the note that identifies a lock's holder."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

@@ -3,8 +3,6 @@
 See docs/operations/groups.md.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple

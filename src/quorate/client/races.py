@@ -1,7 +1,5 @@
 """Ends a loop that starts again whenever another client was faster."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from quorate.client.core.session import SessionCore

@@ -1,7 +1,5 @@
 """Creates and flushes replicas of merging values, and detaches them in a forked child."""
 
-from __future__ import annotations
-
 import os
 import weakref
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Invariant: a turn is one transaction, which takes the message, stores the tables
 peer may die at any moment, and all inboxes have their messages in the order of the log.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """``Run``, which a job's work is called with, and ``RunInfo``. Both clients share them."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading

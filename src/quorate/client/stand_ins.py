@@ -10,8 +10,6 @@ While a stand-in is expected, ``QUORATE_SERVERS`` is *masked*: it has a value th
 refuse. This process reads the real value out of it, for the clients that are made meanwhile.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import weakref

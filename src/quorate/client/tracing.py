@@ -13,8 +13,6 @@ Invariants:
     * A span ends at most once, and only in the process that has started it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -4,8 +4,6 @@ Each write or check is a *part*. Reads take no lock, and are validated at the co
 ``core/draft.py`` decides what a transaction sees, what it sends, and when it runs again.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta

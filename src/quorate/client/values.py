@@ -3,8 +3,6 @@
 Times are milliseconds since 1970, as the service stores them; properties return ``datetime``.
 """
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64encode
 from collections.abc import Sequence

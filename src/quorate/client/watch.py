@@ -1,7 +1,5 @@
 """Iterators over watch events and over connection states."""
 
-from __future__ import annotations
-
 import weakref
 from typing import Self
 

@@ -8,8 +8,6 @@ The leader acts first. Followers ask it a few seconds later, which covers the le
 and members that it cannot reach.
 """
 
-from __future__ import annotations
-
 from quorate.cluster.addresses import WORKED_MS_MIN, Address, Found, outdated
 from quorate.cluster.link_table import Link
 from quorate.cluster.local_node import LocalNode

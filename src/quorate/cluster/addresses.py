@@ -26,8 +26,6 @@ Invariants:
     * the number of addresses kept per source is bounded
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from enum import IntEnum

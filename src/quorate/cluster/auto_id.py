@@ -4,8 +4,6 @@
 takes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from quorate.cluster.addresses import cluster_text

@@ -8,8 +8,6 @@ nothing is changed: start-up sets the damage aside, and the node does not vote u
 ``storage/gaps.py`` decides what is missing and which entries may fill the gaps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

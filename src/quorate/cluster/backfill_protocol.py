@@ -16,8 +16,6 @@ Invariants:
     * entries are read in a thread, never on the loop
 """
 
-from __future__ import annotations
-
 import base64
 import struct
 from collections.abc import Callable, Sequence

@@ -8,8 +8,6 @@ Every key may be missing; at least one is there. Whatever is malformed is refuse
 name, so that no change is carried out in part.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -14,8 +14,6 @@ An initialised node that is its own majority probes the peer addresses in its se
 serving: with the wrong volume mounted, it would answer another cluster's clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from math import ceil
 

@@ -32,8 +32,6 @@ Invariants:
     * a chosen id stays chosen: two quorums of one source share a founder, and it remembers
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

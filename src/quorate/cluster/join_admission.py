@@ -13,8 +13,6 @@ The engine cannot know which directory owns a node id (``node_ids.py``), so that
 logged here. A node that joins at the address of a dead member replaces it (``seats.py``).
 """
 
-from __future__ import annotations
-
 from quorate.cluster.change_json import parse_change
 from quorate.cluster.local_node import LocalNode
 from quorate.cluster.member_changes import NOT_ESTABLISHED, MemberChanges, response

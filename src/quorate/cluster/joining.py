@@ -13,8 +13,6 @@ are logged and retried; a permanent one stops the node. With ``--id auto``, step
 ``auto_id.py``, and the node never gives up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple

@@ -5,8 +5,6 @@ A process dials every other member. It dials a non-member while that node is con
 The real network and the simulated one supply the connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from contextlib import suppress
 from typing import Protocol

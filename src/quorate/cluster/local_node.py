@@ -1,7 +1,5 @@
 """What the membership tasks see of a running node, real or simulated."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any

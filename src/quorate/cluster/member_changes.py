@@ -1,7 +1,5 @@
 """At the leader: validates a change of members, submits it, and waits for the engine's answer."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Hashable
 from dataclasses import dataclass, field, replace

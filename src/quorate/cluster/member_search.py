@@ -5,8 +5,6 @@ lead, and the others reach only that node, so a cluster of five would never elec
 Addresses learnt this way are dialled after all other known ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from quorate.cluster.link_table import Link

@@ -4,8 +4,6 @@ The driver reports a new configuration before it sends that turn's messages, whi
 members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from quorate.cluster.address_updates import update_addresses

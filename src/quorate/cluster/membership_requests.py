@@ -18,8 +18,6 @@ effect (``retry``: it may work later; ``given_up``: new members could not catch 
 configuration is in force, 503 no leader, 504 outcome unknown.
 """
 
-from __future__ import annotations
-
 from quorate.cluster.change_json import parse_change
 from quorate.cluster.join_admission import JoinAdmission
 from quorate.cluster.local_node import LocalNode

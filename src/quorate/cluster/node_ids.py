@@ -13,8 +13,6 @@ directory's first incarnation minus one, which reserves the id even if the node 
 After a removal it writes the highest incarnation (``MemberRows``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 

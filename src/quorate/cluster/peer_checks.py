@@ -20,8 +20,6 @@ dissertation §4.2.2).
 Known incarnations come from memory and the log; directory ids are on disk (``Store.check_peer``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple

@@ -5,8 +5,6 @@ a voter, an observer a learner. Lines that already hold and removals of non-memb
 wildcard address (0.0.0.0) is not stored: peers learn the member's address when it dials them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -14,8 +14,6 @@ Invariants:
       voters, among which the replaced member is counted and missing
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum

@@ -15,8 +15,6 @@ Other tasks and the server run only while a task waits: never during ``now``, ``
 ``log`` or ``spawn``. A task is cancelled by closing it: a ``finally`` clause must not yield.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeAlias, TypeVar

@@ -6,8 +6,6 @@ It works on a copy of the package, so the manifest describes exactly what was co
 edited meanwhile. Other installed packages are ignored, so every environment gets the same code.
 """
 
-from __future__ import annotations
-
 import gc
 import io
 import os

@@ -4,8 +4,6 @@
 git's files without running git, so uncommitted changes do not show. Elsewhere it is unknown.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from functools import cache

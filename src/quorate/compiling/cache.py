@@ -7,8 +7,6 @@ Invariants:
     * everything temporary, missing tools included, is in one directory that is removed afterwards
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shlex

@@ -11,8 +11,6 @@
 classes do not allow. Every import of quorate loads this module, so it imports very little.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -22,8 +22,6 @@ Invariants:
       format, as in existing data directories
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

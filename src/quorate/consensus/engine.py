@@ -46,8 +46,6 @@ Everything not forbidden here may be reordered; the simulator does. If you add a
 this table and ``replication/replica.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from enum import Enum

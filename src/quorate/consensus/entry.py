@@ -10,8 +10,6 @@ Invariants:
     * the payload bytes of an entry never change, on any node, from proposal to apply
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final, NamedTuple

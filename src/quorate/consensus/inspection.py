@@ -6,8 +6,6 @@ An engine's ``INSPECTOR`` adds votes, timers and the terms of its paper; ``regis
 Invariant: inspecting an engine does not change it.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Any, NamedTuple
 

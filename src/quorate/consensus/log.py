@@ -11,8 +11,6 @@ Invariants:
       entry: every reader must tolerate compaction (Raft dissertation §5.1.3)
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 

@@ -17,8 +17,6 @@ Invariants:
       the old one stopped
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import Enum

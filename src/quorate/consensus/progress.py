@@ -20,8 +20,6 @@ Invariants:
     * bytes and messages in flight are bounded; an empty window always admits one message
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import Enum
 from typing import Final

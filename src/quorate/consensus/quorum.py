@@ -14,8 +14,6 @@ Invariants:
       half without voters needs no special case
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from typing import Final

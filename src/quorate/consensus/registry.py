@@ -4,8 +4,6 @@
 interface; a new engine is one line here.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Final, cast
 

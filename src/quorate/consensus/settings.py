@@ -4,8 +4,6 @@ They are the same for every engine. The defaults fit nodes on one local network.
 with flags (``node/settings/``); the simulator randomises them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from quorate.errors import SettingsError

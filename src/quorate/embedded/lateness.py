@@ -10,8 +10,6 @@ Invariants:
     * if every member is busy, the pauses between transfers double up to ``PAUSE_MS_MAX``
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

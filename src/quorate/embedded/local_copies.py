@@ -7,8 +7,6 @@ Invariants:
     * a copy that was handed out is never changed, and nothing is derived from it
 """
 
-from __future__ import annotations
-
 import struct
 import threading
 from typing import Any, Final, TypeVar

@@ -4,8 +4,6 @@ Callers poll the node's thread while it starts and stops. They therefore hold no
 or a cancellation can end any wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -8,8 +8,6 @@ Invariants:
       signal handler may close the member
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 See docs/guides/campaigns.md.
 """
 
-from __future__ import annotations
-
 import faulthandler
 from collections.abc import Iterable
 from concurrent.futures import Executor

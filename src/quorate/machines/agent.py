@@ -10,8 +10,6 @@ Invariants:
     * a voter that answers is removed only in a change that promotes a learner that has caught up
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -12,8 +12,6 @@ Invariants:
       and none of their machines has a plan that would promote it in place of one of them
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The records as operators see them: on the live page, in tables, and as JSON."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.machines.coordinator import leads_in

@@ -1,7 +1,5 @@
 """What machines read from the status of a group's leader, which may be of an earlier release."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from quorate.machines.records import Lead

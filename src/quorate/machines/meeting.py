@@ -6,8 +6,6 @@ Invariants:
     * the first plan is made only when every founder, with equal options, has listened in vain
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: no two wanted replicas of a group are on one machine, or at one address.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import sha256

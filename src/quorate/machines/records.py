@@ -10,8 +10,6 @@ Invariants of all later versions of a plan, so that acting on an old one does no
     * a replica that has left the plan never returns to it, and a group's stage only advances
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, field, is_dataclass
 from enum import StrEnum

@@ -10,8 +10,6 @@ Invariants:
     * a plan that is made without the root is made from the newest of all machines that are not gone
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from typing import Final

@@ -5,8 +5,6 @@ Invariants:
     * above the budget no share rises, so the reserve for locks is not granted again and again
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ Invariant: a plan is written only over the one that it was made from, and only w
 its coordinator's term exists. But any machine replaces the plan that a restored root brings back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from hashlib import sha256

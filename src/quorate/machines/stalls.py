@@ -5,8 +5,6 @@ Invariants:
     * time counts only while the group could take in a new member
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final

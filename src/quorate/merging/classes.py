@@ -1,7 +1,5 @@
 """Merging classes: dataclasses in which every field is a lattice."""
 
-from __future__ import annotations
-
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
 from typing import Any, get_type_hints

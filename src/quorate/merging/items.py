@@ -1,7 +1,5 @@
 """Keys, elements and values as JSON. What another replica would read differently is refused."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, date, datetime

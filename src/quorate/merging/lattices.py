@@ -9,8 +9,6 @@ Invariants:
     * a map lists a key only while its value is not empty, so questions take no memory
 """
 
-from __future__ import annotations
-
 import operator
 import sys
 from _thread import RLock

@@ -15,8 +15,6 @@ class, so classes may be renamed and moved. ``spelling.py`` translates items bet
 Invariant: a replica sends no item before the value has all rows of its table.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from enum import Flag
 from itertools import count

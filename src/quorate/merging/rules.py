@@ -9,8 +9,6 @@ Invariants:
     * a turn depends only on the state and one row, and leaves the old state as it was
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import namedtuple
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -8,8 +8,6 @@
 Invariant: what a table cannot spell stays in the named form, so it is neither lost nor mistaken.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A replica's instance of the user's class: turns its updates into rows, and rows into values."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from functools import lru_cache

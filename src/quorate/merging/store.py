@@ -1,7 +1,5 @@
 """What the lattices of one replica share: where the program's threads meet the client's."""
 
-from __future__ import annotations
-
 from _thread import RLock  # gevent leaves it alone, and a signal handler may enter it again
 from collections.abc import Callable
 from copy import copy

@@ -1,7 +1,5 @@
 """Translates rows between the spelling of this process's classes and that of the stored value."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Builds a node's store, server and peer hello from its settings."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from collections.abc import Callable, Iterator

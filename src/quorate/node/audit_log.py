@@ -8,8 +8,6 @@ Invariants:
     * where changes are missing, a line with the operation ``gap`` says so
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -12,8 +12,6 @@ Invariants:
     * only the log defines membership; the settings only add addresses to try
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

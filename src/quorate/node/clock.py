@@ -8,8 +8,6 @@ clock, and ``time.monotonic`` is not. The wall clock only contributes to the clu
 For tests only, ``QUORATE_TEST_CLOCK`` names a file that holds a wall clock offset in milliseconds.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from pathlib import Path

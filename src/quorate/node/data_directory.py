@@ -3,8 +3,6 @@
 Unlike "Permission denied", the errors name the owner, the current user and the command to run.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import stat

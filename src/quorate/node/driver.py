@@ -21,8 +21,6 @@ Invariants:
     * no effect is carried out after ``fatal``, so no wrong data leaves the process
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -14,8 +14,6 @@ Invariants:
     * memory is bounded by ``KEYS_MAX`` kinds of lines and ``QUEUE_LINES_MAX`` queued lines
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

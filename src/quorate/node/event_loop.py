@@ -1,7 +1,5 @@
 """The event loop of nodes and workers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine

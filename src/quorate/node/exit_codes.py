@@ -9,8 +9,6 @@
 7  this node was removed from its cluster; restarting will not help
 """
 
-from __future__ import annotations
-
 import logging
 import os
 

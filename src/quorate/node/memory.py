@@ -23,8 +23,6 @@ That request does not reach the tops of the heaps that glibc makes for further t
 threads share one heap. They allocate under the GIL anyway.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -6,8 +6,6 @@ close, save objects, flush. Clients move to another node with their sessions; no
 is lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

@@ -4,8 +4,6 @@ Signals, standard input, the garbage collector, resource limits and the service 
 the whole process. A node uses them only through its owner.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -11,8 +11,6 @@ that case.
 Invariant: a policy that the operator chose is never changed.
 """
 
-from __future__ import annotations
-
 import os
 
 BUSY_CHUNKS = 1_500

@@ -3,8 +3,6 @@
 A failure is logged once on standard error, with what to do about it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -8,8 +8,6 @@ Only the main thread is sampled; samples taken while it waits count as ``other t
 Invariant: memory is bounded; stacks beyond ``STACKS_MAX`` distinct ones are counted together.
 """
 
-from __future__ import annotations
-
 import signal
 from collections import Counter
 from pathlib import Path

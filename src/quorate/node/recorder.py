@@ -8,8 +8,6 @@ Invariant: the node never waits for its recording, and never fails because of it
 an overflow the recording pauses, and resumes with a new checkpoint.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -6,8 +6,6 @@ Other changes are logged as needing a restart. An invalid file is logged and cha
 Invariant: a reload never stops the node, and closes only the connections of removed users.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -9,8 +9,6 @@ have moved, that folder's name ends in ``.moving``, and the next start goes on a
 The log archive is emptied instead: in that folder it would never give way to the new node's data.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the tasks of ``cluster/`` with asyncio; ``cluster/steps.py`` describes their steps."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from contextlib import closing

@@ -6,8 +6,6 @@ stops reporting, so call ``alive`` only from the event loop and only after progr
 Invariant: a notification never stops or delays the node; a full or missing socket is ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Coroutine, Mapping

@@ -5,8 +5,6 @@ loop of its own, so neither its imports, its handshakes nor its errors can hold 
 thread never touches the tree: the node's loop hands it a copy of the work ten times a second.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

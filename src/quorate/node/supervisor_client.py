@@ -1,7 +1,5 @@
 """The connections of a node's supervisor; ``client/core/groups/supervisor.py`` decides."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Logs the leadership changes, closed connections and quota violations that a turn reports."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import deque

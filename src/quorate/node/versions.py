@@ -5,8 +5,6 @@ They are the release's (``protocol/peer.py``), unless a mixed-version test overr
 are not settings, because a real node must not advertise what it cannot do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from quorate.errors import SettingsError

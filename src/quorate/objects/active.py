@@ -1,7 +1,5 @@
 """The replicated record of which code the cluster currently runs for each class."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -3,8 +3,6 @@
 An ``ObjectClass`` is immutable, and shared by all nodes and threads of a process.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import cached_property, lru_cache
 from hashlib import blake2b

@@ -5,8 +5,6 @@ of *typed* values. *Untyped* values carry tuples, sets and deques as msgpack ext
 contain anything else that would come back as another type.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Outside a call the functions use this machine's clocks and entropy, so that a cl
 plain object. The call is kept per thread, because readers replay calls on their own copies.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

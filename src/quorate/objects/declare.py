@@ -1,7 +1,5 @@
 """The decorators of replicated classes. At run time they only mark what they decorate."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Coroutine
 from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, cast, overload

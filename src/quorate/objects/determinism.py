@@ -6,8 +6,6 @@ Users can suppress a finding with a comment. Audits catch at run time what this 
 Invariant: a class that an earlier release accepted has no finding.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 import dataclasses

@@ -1,7 +1,5 @@
 """A node's local, unreplicated state for objects: code, timers, audit state and log events."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from hashlib import blake2b

@@ -4,8 +4,6 @@ Invariant: any client may have written that state, so it is decoded as warily as
 setData, and a node runs methods for no more steps than one command may take.
 """
 
-from __future__ import annotations
-
 import zlib
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple

@@ -14,8 +14,6 @@ Invariants:
     * whatever the user's code returns or raises becomes an answer
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, Any, ClassVar, Final

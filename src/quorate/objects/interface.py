@@ -8,8 +8,6 @@ It needs annotations but no source code. ``value_codec.py`` describes the two fo
                 not write it. Their unknown fields are dropped, as they expect; others' are refused.
 """
 
-from __future__ import annotations
-
 import builtins
 import dis
 import inspect

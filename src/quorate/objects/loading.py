@@ -1,7 +1,5 @@
 """Imports the classes that ``--objects`` or ``quorate worker`` names, such as ``shop:Stock``."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 import traceback

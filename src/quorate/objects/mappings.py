@@ -1,7 +1,5 @@
 """The built-in mappings, for code that looks into a user's values."""
 
-from __future__ import annotations
-
 import builtins
 from types import MappingProxyType
 from typing import Any, Final

@@ -5,8 +5,6 @@ it like any other. This release translates it to the plain form of the receiver'
 the annotation decides the classes, and their names do not matter.
 """
 
-from __future__ import annotations
-
 from enum import Flag
 from itertools import chain, cycle, repeat
 from typing import Any, Final

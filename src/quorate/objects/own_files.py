@@ -5,8 +5,6 @@ package or under the same directory. The standard library and installed librarie
 is quorate, except for the classes that it ships. Nothing is imported to find them.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import importlib.util

@@ -8,8 +8,6 @@ Invariants:
     * the work for a value is bounded by the size that it may have
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence

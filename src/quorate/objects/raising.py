@@ -7,8 +7,6 @@ Nothing is imported or called by a name from the wire: an error is looked up amo
 classes that the caller has loaded.
 """
 
-from __future__ import annotations
-
 import builtins
 import sys
 from collections.abc import Container, Iterator, Mapping

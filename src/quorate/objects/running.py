@@ -1,7 +1,5 @@
 """Runs users' code in the context of a call, and rebuilds objects by replaying calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import Context
 from typing import Any, Final, NamedTuple

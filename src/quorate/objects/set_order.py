@@ -3,8 +3,6 @@
 Types come from annotations and assignments only, and attributes are known by their names.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

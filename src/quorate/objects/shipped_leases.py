@@ -12,8 +12,6 @@ Invariants:
 See docs/operations/backups.md#restoring.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from types import MappingProxyType

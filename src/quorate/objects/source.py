@@ -4,8 +4,6 @@ That is the class, its bases, and the functions, classes and constants that they
 same package and files in the same directory are read: libraries are not.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import dataclasses

@@ -11,8 +11,6 @@ The first of these lets code with other fields convert the object. Without chang
 empty.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from quorate.errors import RemoteProtocolError

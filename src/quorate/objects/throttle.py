@@ -5,8 +5,6 @@ converted to a debt of time, which is paid off as log time passes. While a metho
 high, its calls are answered LATER without being run.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 FREE_STEPS: Final = 300

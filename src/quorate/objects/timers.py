@@ -1,7 +1,5 @@
 """Retry timers for objects' waiting commands. Not replicated: the leader proposes each retry."""
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 
 

@@ -9,8 +9,6 @@ A plain result with instances begins with a length of 32 bits if they have all t
 sender's classes. If the receiver misses one, the cause is then an edit, and no wrong annotation.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import abc
 from contextlib import suppress

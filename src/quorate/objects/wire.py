@@ -9,8 +9,6 @@ Answers to commands are replicated state, so their texts and the limits here bel
 level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from struct import Struct
 from typing import Final

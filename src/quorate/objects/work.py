@@ -8,8 +8,6 @@ A *key* is the hash of a request, by which a node finds its effect (``tree/objec
 ``Outcome`` and its parts are stored, and so belong to feature level 3.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from hashlib import blake2b
 from struct import Struct

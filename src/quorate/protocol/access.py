@@ -13,8 +13,6 @@ A client routes both requests by their path.
 See docs/operations/teams.md.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final, NamedTuple
 

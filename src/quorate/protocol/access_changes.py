@@ -1,7 +1,5 @@
 """How two access policies differ, for the audit log and for operators. It shows no secret."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from quorate.protocol.access import UNLIMITED, Allowance, Policy

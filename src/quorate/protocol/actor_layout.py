@@ -17,8 +17,6 @@ A partition is never split between groups: a new holder reads without ``sync``, 
 its records share a log.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from hashlib import blake2b

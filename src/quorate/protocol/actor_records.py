@@ -1,7 +1,5 @@
 """The data in the znodes of actors, as msgpack. Data with an unknown field is never rewritten."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

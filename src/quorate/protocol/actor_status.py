@@ -1,7 +1,5 @@
 """How a class of actors is doing, for ``quorate actors list`` and the live page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final

@@ -9,8 +9,6 @@
 The name is a hash, because an ACL may hide the znode's name.
 """
 
-from __future__ import annotations
-
 import re
 from hashlib import sha256
 from typing import Final, NamedTuple

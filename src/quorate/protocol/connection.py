@@ -12,8 +12,6 @@ Invariants:
     * after ``BROKEN``, ``WORD`` or ``CLOSE`` nothing more is delivered
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import IntEnum
 from struct import Struct

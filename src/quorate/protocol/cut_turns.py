@@ -14,8 +14,6 @@ Durations are in milliseconds.
 See docs/internals/groups-protocol.md.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -22,8 +22,6 @@ Besides the errors of that read, which follow from the map as of the cut, it may
     OBJECT_NOT_KEPT   this node's copy of the object was in doubt at the cut
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -7,8 +7,6 @@ nothing up. Copies are merged address by address, and the order of the merges do
     publish     directory | int group, if an ``add`` claims that number at the root group
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple, TypeAlias
 

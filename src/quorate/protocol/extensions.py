@@ -15,8 +15,6 @@ end the reply after the layout, or on a single cluster before it.
 See docs/reference/sessions.md.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
 

@@ -23,8 +23,6 @@ After a page with ``LIVE`` the node sends the next one unasked, as an event of t
 with the page for a path. The client numbers its feeds and their requests, and a page repeats both.
 """
 
-from __future__ import annotations
-
 import re
 from struct import Struct
 from typing import Final

@@ -15,8 +15,6 @@ Invariant: a node that is not serving answers with ZooKeeper's message for that,
 statistics that a client might mistake for the cluster's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias

@@ -4,8 +4,6 @@ The layout is ZooKeeper 3.8's. Lists are truncated after ``list_max`` lines, wit
 reports it, so that monitoring cannot stall a node with ten thousand clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain
 

@@ -34,8 +34,6 @@ its header, and so has a multi. The error of a single part is in the results, as
 See docs/internals/groups-protocol.md.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from hashlib import sha256
 from struct import Struct

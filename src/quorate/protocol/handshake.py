@@ -13,8 +13,6 @@ As in ZooKeeper, the protocol version and trailing bytes are ignored, and a pass
 length; one that is not 16 bytes long matches no session.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import NamedTuple
 

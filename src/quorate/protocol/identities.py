@@ -1,7 +1,5 @@
 """Reads the ids of ACL schemes as people type them. The tree compares ids exactly."""
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import Final

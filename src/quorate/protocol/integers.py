@@ -4,8 +4,6 @@
 combining the bytes itself, which would be slow in the interpreter.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from types import FunctionType
 from typing import TYPE_CHECKING, Final

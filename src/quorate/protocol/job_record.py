@@ -9,8 +9,6 @@ Anyone may have written the znode, so ``decode`` trusts nothing. It ignores unkn
 later release may add. Its texts are bounded, but still need escaping wherever they are shown.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -4,8 +4,6 @@
 that dies leaves ``running`` behind, and a job that no process runs changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

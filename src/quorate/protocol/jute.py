@@ -11,8 +11,6 @@ that asks for it has been checked against the bytes that are there, so memory us
 the size of the input whatever lengths it declares. Strings stay bytes; the caller decodes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 from typing import Final

@@ -6,8 +6,6 @@ Listings are iterators, so a list of a million rows costs only as much as is sho
 Invariant: the text of any path is one line of bounded length.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import NamedTuple, Protocol

@@ -10,8 +10,6 @@ one-shot data watch on that znode. After ``BLOCKED``, one event with another ver
 that watch fires first. The event leaves the watch in place.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.protocol.jute import INT, Reader, encode_buffer

@@ -14,8 +14,6 @@ whole text if a line repeats a port, so the next port number is written. Clients
 Invariant: ``decode_members`` returns the lines that ``encode_members`` was given.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple

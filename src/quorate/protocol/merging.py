@@ -13,8 +13,6 @@ A replica sends ``changes`` right behind an ``exchange``. A node can hold back r
 client's buffer is full, which it cannot do with the replies to writes.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer

@@ -17,8 +17,6 @@ A delta has such lines too. In a list of changes, an empty value removes the row
 Invariant: whatever ``parse`` accepts merges without an error, and alike in every Python.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, Final, TypeAlias

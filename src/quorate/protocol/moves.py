@@ -24,8 +24,6 @@ A negative group or target is an amendment (``tree/groups/amendments.py``), or `
 BAD_VERSION says that the move or the walk is not the present one, and CONFLICT that it must wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 from typing import Final, NamedTuple

@@ -25,8 +25,6 @@ Invariants:
     * after an error a ``PeerConnection`` delivers nothing more
 """
 
-from __future__ import annotations
-
 import struct
 from struct import Struct
 from typing import Final, NamedTuple

@@ -17,8 +17,6 @@ waits for all our contenders; its readers wait only for names with ``__WRIT__``.
 for a later contender that waits for it. Such a one takes Curator's label instead (``label_among``).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from types import MappingProxyType

@@ -22,8 +22,6 @@ report in place of the roster; an earlier release ignores the body.
 See docs/internals/groups-protocol.md#losses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias

@@ -18,8 +18,6 @@ Invariants:
     * a response is bounded before it is read
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Callable, Iterable

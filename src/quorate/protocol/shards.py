@@ -16,8 +16,6 @@ In a layout, the row of a pin has neither a group nor ranges. Clients of earlier
 it: they route alike without it, and would refuse to delete a path that they know to be placed.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, TypeAlias
 from zlib import crc32
 

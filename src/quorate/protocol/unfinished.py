@@ -7,8 +7,6 @@ costs nothing. ``service/limits/admission.py`` decides which connections to clos
 Invariant: ``since_ms`` has exactly the connections with buffered bytes; ``size_bytes`` is the sum.
 """
 
-from __future__ import annotations
-
 
 class Unfinished:
     """Parts of requests, by connection.

@@ -14,8 +14,6 @@ The TLS handshake has already verified the certificate's signature, validity per
 Invariant: nothing outside an element's own bytes is read; whatever is malformed is refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple

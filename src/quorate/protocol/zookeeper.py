@@ -9,8 +9,6 @@ Layout of everything: a frame is a 4-byte length and that many bytes. A request 
 absent when the error is not zero (multi excepted).
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, IntFlag
 from struct import Struct
 from typing import Final, NamedTuple

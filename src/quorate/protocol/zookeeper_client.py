@@ -4,8 +4,6 @@ The mirror of what ``tree/`` parses and builds. Clients, tests and benchmarks us
 does, because frames are never re-encoded. Paths are bytes; ACLs are given as they go over the wire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 from typing import Final, NamedTuple

@@ -7,8 +7,6 @@ A checkpoint is the image of the server without these functions and without cred
 holds a replicated object as a base and the calls since, and its class by name (``objects.py``).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

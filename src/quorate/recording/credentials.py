@@ -6,8 +6,6 @@ the same frames; it takes the result of the authentication from the recording.
 Invariant: the result does not depend on how the bytes are divided into chunks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.zookeeper import REQUEST_HEADER, OpCode

@@ -10,8 +10,6 @@ constants of ``PACKAGES``, and loading allocates objects and sets their fields.
 Invariant: a value is encoded completely, or refused with the path that leads to it.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque

@@ -4,8 +4,6 @@ A class is recorded as a name that has its fingerprint. Two things depend on the
 are recorded as answers: which kept code it finds, and whether it ends a query by the clock.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Container, Sequence

@@ -5,8 +5,6 @@ Each span is checked on its own, so the order between nodes matters only for dis
 Invariant: at most one server per node is in memory.
 """
 
-from __future__ import annotations
-
 from bdb import BdbQuit
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -6,8 +6,6 @@ inputs have records of their own; the others are images of their arguments.
 Invariant: every public method of the server is overridden here, or changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from quorate.consensus.entry import SnapshotMeta

@@ -5,8 +5,6 @@ and the state digest against the one that a stopping node recorded. It needs the
 compiled modules (``image.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice

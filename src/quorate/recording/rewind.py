@@ -7,8 +7,6 @@ Invariant: the state after an index is the one that every node had after it.
 See docs/operations/backups.md#rewinding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple

@@ -13,8 +13,6 @@ Invariants:
     * the newest complete checkpoint and the inputs after it are never deleted
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json

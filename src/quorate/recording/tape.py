@@ -11,8 +11,6 @@ An input is recorded before the server gets it, so an input that raises is in th
 Invariant: the buffer is bounded. When it overflows, it drops everything and switches itself off.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct, pack
 from time import monotonic_ns

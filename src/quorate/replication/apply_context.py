@@ -4,8 +4,6 @@ It is apart from ``state_machine.py`` so that it can be compiled: every batch fi
 Programs import it from there.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

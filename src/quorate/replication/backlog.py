@@ -9,8 +9,6 @@ What was discarded is sent again, and each attempt would be cut short. So within
 reset, the link is reset again only if what it lost the last time has got through since.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.replication.origins import AppliedBatches

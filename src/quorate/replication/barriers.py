@@ -6,8 +6,6 @@ barrier as soon as a leader is known.
 Invariant: ``release`` returns every token exactly once, unless the process ends.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Hashable
 

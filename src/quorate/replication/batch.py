@@ -17,8 +17,6 @@ Invariants:
     * entry times never decrease (see Replica)
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Most are the engine's own (``consensus/engine.py``). Frequent inputs are methods of the replica.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 from quorate.consensus.engine import (

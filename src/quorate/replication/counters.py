@@ -4,8 +4,6 @@ Counters are updated per batch, entry or snapshot, never per request. They are l
 and only increase. They are not replicated, and no decision depends on them.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from quorate.consensus.engine import NO_LEADER, EngineStatistics

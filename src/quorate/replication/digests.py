@@ -9,8 +9,6 @@ Invariants:
     * at most ``INDEXES_MAX`` indexes are remembered
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 

@@ -19,8 +19,6 @@ Invariants:
     * a batch waits at most until the round in flight commits, plus one timer period or a hold
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 ROUND_BYTES_MAX: Final = 64 << 10

@@ -17,8 +17,6 @@ Invariants:
     * a member that is current is unready only while a healthy one can take its clients
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

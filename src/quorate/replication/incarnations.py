@@ -16,8 +16,6 @@ in a cluster that continues the same log:
 53-bit numbers are exact in every JSON parser. ``cluster/node_ids.py`` tracks those in use.
 """
 
-from __future__ import annotations
-
 from quorate.errors import UsageError
 
 _START_BITS = 24

@@ -14,8 +14,6 @@ Invariants:
       majority of all voters are within the tolerance of it
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -18,8 +18,6 @@ Invariants:
       of releases without levels
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 from struct import error as struct_error

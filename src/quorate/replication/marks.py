@@ -10,8 +10,6 @@ A mark is true whether or not its note is ever committed, so a node that starts 
 its log. Marks of another era (``replication/incarnations.py``) are about other directories.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct
 from typing import Final

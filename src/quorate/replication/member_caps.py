@@ -7,8 +7,6 @@ This is soft state. A cap outlasts its member's absence and a change of leader, 
 must be able to return. Releases without a cap report none.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.configuration import Configuration
 
 

@@ -11,8 +11,6 @@ Invariants:
     * the table holds one row per node that ever sent a batch (bounded by the membership)
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 

@@ -23,8 +23,6 @@ Invariants:
     * while nothing is applied, only the oldest batch is resent to the same leader
 """
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import islice
 from typing import Final

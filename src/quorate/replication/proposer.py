@@ -17,8 +17,6 @@ Invariants:
     * ``in_flight`` counts entries of this leadership only
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

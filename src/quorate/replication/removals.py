@@ -7,8 +7,6 @@ that no later leader takes the node back.
 This needs no feature level, because it changes how no entry is applied and is not in the digest.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.configuration import Configuration
 from quorate.replication.incarnations import closing_incarnation, era_of
 from quorate.replication.origins import AppliedBatches

@@ -21,8 +21,6 @@ Invariants:
       only a follower's backlog takes longer, and it shrinks with every slice
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Final

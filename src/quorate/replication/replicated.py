@@ -4,8 +4,6 @@ Only log entries change it, so equal entries give equal state, snapshots and dig
 It never depends on a clock, a peer, a disk or the current leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain
 

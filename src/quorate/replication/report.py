@@ -12,8 +12,6 @@ channel (``timekeeper.py``). Unknown keys are ignored.
 Invariant: a decoded report is bounded, and its texts are printable.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from struct import Struct

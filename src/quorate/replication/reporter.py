@@ -13,8 +13,6 @@ This is soft state of one node, and neither the log nor any client's request dep
 Invariant: a report counts for ``FRESH_INTERVALS``, and not after the link to its sender has closed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple

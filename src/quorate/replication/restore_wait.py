@@ -11,8 +11,6 @@ shortens nor restarts the wait; only a leader that has restarted begins to count
 Invariant: the wait ends only when some node of this era has run for its whole length.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from quorate.replication.batch import encode_sub_batch

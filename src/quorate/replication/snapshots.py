@@ -13,8 +13,6 @@ Raft §7 must travel with the snapshot, or a resent batch would be applied again
 Invariant: at most one local snapshot is in progress; installing a received one aborts it.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 from itertools import chain

@@ -7,8 +7,6 @@ never a random number, never the node it runs on (except to know for whom replie
 This module is not compiled: programs could not inherit from a compiled protocol.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, Protocol
 

@@ -5,8 +5,6 @@ batches for its own, and its own for duplicates. A node that has just started al
 incarnations from its log, before it knows which entries are committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import chain
 

@@ -23,8 +23,6 @@ Invariants:
     * a reply is valid for ``FRESH_MS``; a slow one is dropped, because its clock reading is stale
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 from typing import Final, NamedTuple

@@ -13,8 +13,6 @@ the leader's log. A set of failures is survived if both of these hold among the 
 The answer may be lower than the truth, never higher. The simulator checks that.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import combinations
 from typing import Final

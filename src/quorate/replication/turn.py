@@ -5,8 +5,6 @@ order is chosen for latency, not for safety: everything that must wait for the d
 the replica until ``persisted`` says so, so a driver cannot get durability wrong by reordering.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum

@@ -21,8 +21,6 @@ snapshot right after it lets a cluster below level 3 go back to them.
 The skipped zxids are a *gap*. A client that has seen one of them has seen a lost history.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

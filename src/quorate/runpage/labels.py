@@ -3,8 +3,6 @@
 Invariant: a label holds operations and paths, never values, passwords or identities.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from itertools import islice

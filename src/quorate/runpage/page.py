@@ -5,8 +5,6 @@ Invariants:
     * recorded text is data, and never becomes markup
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from hashlib import sha256
 from importlib.resources import files

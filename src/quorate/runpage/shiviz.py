@@ -6,8 +6,6 @@ executions, and is empty. Heartbeats are left out, because ShiViz draws every ev
 Invariant: a node's own clock counts its events from 1, without gaps.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from typing import Any

@@ -6,8 +6,6 @@ it. Transactions are named tx1, tx2 ... in the order in which they reach a log.
 Invariant: each step of a transaction is written at most once for each group.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from typing import NamedTuple
 

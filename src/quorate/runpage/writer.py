@@ -8,8 +8,6 @@ Invariants:
     * the payload of an entry appears only as ``label`` describes it
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right, insort
 from collections.abc import Callable, Iterable, Sequence

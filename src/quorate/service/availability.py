@@ -1,7 +1,5 @@
 """What a node does for its clients while it has no leader, or a full disk."""
 
-from __future__ import annotations
-
 from quorate.service.connections import Connections
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.sessions.tracker import SessionTracker

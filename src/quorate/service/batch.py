@@ -37,8 +37,6 @@ Invariant: ``read_run`` returns a run whose fields all lie within the payload, o
 inside a run are checked on arrival (``protocol/connection.py``).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from struct import Struct

@@ -35,8 +35,6 @@ Invariants:
     * ``held`` is empty, or its head was refused admission
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import IntEnum
 from typing import Final, Protocol, TypeAlias

@@ -15,8 +15,6 @@ Invariant: each write is conditional on the znode version that it was derived fr
 delayed by a leader change cannot overwrite a newer one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple

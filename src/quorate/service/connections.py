@@ -5,8 +5,6 @@ Invariants:
     * output is written before its connection is closed
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -4,8 +4,6 @@ It also takes those of its replica (``replication/controls.py``). A new event ne
 a case there; recording and replay need no change.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 from quorate.protocol.cuts import SHORT_WAIT_MS

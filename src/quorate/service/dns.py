@@ -9,8 +9,6 @@ Invariants:
     * what the zone remembers only saves work: each answer is read from the tree
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice

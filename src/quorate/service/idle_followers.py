@@ -10,8 +10,6 @@ Invariant: followers count as idle only while entries follow each other closely,
 learns of a commit within two ticks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.replication.replica import Replica

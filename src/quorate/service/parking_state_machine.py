@@ -7,8 +7,6 @@ Invariants:
     * the ``APPLY`` requests of a parked client are its parked frames, then those still in the log
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.connection import FrameKind

@@ -1,7 +1,5 @@
 """Requests other than reads, pings and accepted writes: sync, auth, reconfig, refusals and more."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.connection import FrameKind

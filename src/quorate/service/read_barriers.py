@@ -4,8 +4,6 @@ All syncs and linearizable reads of a turn share one. Few are outstanding at a t
 share the next one. A ``reconfig`` waits here too, under a negative token (``reconfigurations.py``).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 READ_BARRIERS_MAX: Final = 2

@@ -17,8 +17,6 @@ Invariants:
     * a client is never shown a state older than it has seen (``accepts``)
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from hashlib import blake2b
 from hmac import compare_digest

@@ -15,8 +15,6 @@ Invariants:
     * the reply shows a text at least as new as the change
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.errors import RemoteProtocolError, UsageError

@@ -9,8 +9,6 @@ Invariant: the replies to all requests before that write leave first, so every c
 See docs/reference/exactly-once.md.
 """
 
-from __future__ import annotations
-
 from quorate.protocol.integers import int32_at
 from quorate.service.client import Client
 from quorate.tree.sessions.once import serials_of

@@ -6,8 +6,6 @@ It acknowledges nothing, and may forget anything: replicas give their deltas aga
 and later to the log.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

@@ -5,8 +5,6 @@ ZooKeeper's clients know no such error: some recipes would give up for good, or 
 lock. So their request waits before the log, as if the node were slow, and their pings are answered.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from quorate.protocol.extensions import OWN_SESSION_PREFIX

@@ -15,8 +15,6 @@ Invariants:
     * the service learns of a leadership change before it is asked for writes again
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

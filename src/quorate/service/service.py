@@ -11,8 +11,6 @@ A chunk of 16 writes costs one slice, one 21-byte header and one queue entry on 
 object, callback or lookup per request. To save calls, this path uses the parts' fields directly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,8 +4,6 @@ Invariant: every limit that the service enforces is a field here, unless it is f
 Limits on connections and their unread output are in ``node/listeners/clients.py``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

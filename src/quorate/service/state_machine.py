@@ -8,8 +8,6 @@ Invariants:
     * a session has one attachment; when it moves or ends, this node closes its connection
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 Invariant: runs of one connection are submitted in the order in which ``Client`` expects them back.
 """
 
-from __future__ import annotations
-
 from quorate.service.batch import Run, encode_frames_head, encode_run
 from quorate.service.limits.fair_queue import FairQueue
 

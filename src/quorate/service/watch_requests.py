@@ -5,8 +5,6 @@ after reconnecting: watches that missed an event fire at once, and the others ar
 event belongs to no transaction, so its zxid is -1, as in ZooKeeper.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

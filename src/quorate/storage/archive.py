@@ -15,8 +15,6 @@ Invariants:
     * nothing is added beside a segment of another data directory, and no such file is removed
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import closing, suppress
 from threading import Lock

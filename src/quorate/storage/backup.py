@@ -11,8 +11,6 @@ All numbers are big-endian.
 Invariant: lengths are checked before anything is allocated.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Iterable, Iterator

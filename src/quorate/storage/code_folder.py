@@ -10,8 +10,6 @@ damaged, so it may be copied between members.
 Invariant: a file is replaced atomically, and is durable when ``write`` returns.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

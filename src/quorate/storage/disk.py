@@ -13,8 +13,6 @@ Invariants that callers rely on, and nothing more:
       unless it was DiskFull and the file in question can be discarded
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import NamedTuple, Protocol
 

@@ -17,8 +17,6 @@ with one equivalent group whose last record, a SPLICE, gives the next group's se
 if nothing after a gap shows where the log resumes, if a group is misplaced, and on a witness.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

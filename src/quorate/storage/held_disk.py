@@ -10,8 +10,6 @@ Invariants:
       with a log that merely ends early
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -10,8 +10,6 @@ Invariants:
     * before a gap, only committed entries are returned: what is lost may have truncated the others
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass

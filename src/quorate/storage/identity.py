@@ -16,8 +16,6 @@ Invariants:
     * a directory gets a cluster id once: until then it is not founded, and no log is written to it
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

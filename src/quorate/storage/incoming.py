@@ -14,8 +14,6 @@ Invariants:
     * a snapshot that does not match its identity never gets its final name
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from contextlib import suppress

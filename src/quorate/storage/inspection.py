@@ -8,8 +8,6 @@ Verdicts:
     * UNUSABLE: no node can start with it
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum

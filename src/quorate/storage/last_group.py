@@ -9,8 +9,6 @@ Invariant: the marker is durable before the group is overwritten, and stays unti
 that the doubt is settled.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.consensus.entry import ANY_INDEX

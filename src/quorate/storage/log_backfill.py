@@ -14,8 +14,6 @@ Invariants:
       sectors would become zeros, which recovery takes for the end of the log
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta

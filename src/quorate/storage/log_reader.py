@@ -9,8 +9,6 @@ Invariants:
     * nothing is written, and nothing is kept in memory
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 

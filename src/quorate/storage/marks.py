@@ -10,8 +10,6 @@ are being removed, and has a new value afterwards.
 Invariant: marks increase in both index and position.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from threading import Lock
 from typing import Final, NamedTuple

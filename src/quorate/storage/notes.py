@@ -10,8 +10,6 @@
 None of them holds acknowledged data; ``store.py`` only writes them.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from quorate.errors import DiskFull, WasRemoved, WrongDirectory

@@ -6,8 +6,6 @@ no file, and refuses every change.
 Invariant: no content, file name or modification time changes.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -13,8 +13,6 @@ Invariants:
     * a closed file never touches a reused descriptor
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -16,8 +16,6 @@ What the format must make possible:
       client knows the key, no payload can pretend to be a group.
 """
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias

@@ -17,8 +17,6 @@ Invariants of what is accepted: indexes without gaps from ``LogImage.first``; ea
 continues the CRC, sequence and index of the one before.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -15,8 +15,6 @@ Invariants:
     * damaged files are kept unchanged until the next damage
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -12,8 +12,6 @@ Invariants:
     * the active segment is skipped, because it is still growing
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 

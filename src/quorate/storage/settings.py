@@ -1,7 +1,5 @@
 """Storage settings: file sizes, retention, compression and reserved space."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from quorate.errors import SettingsError

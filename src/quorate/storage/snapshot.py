@@ -11,8 +11,6 @@ Invariants:
       this one was not read between two newer snapshots
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ Invariants:
     * decompressing takes no more memory than a block and a chunk, whatever the bytes claim
 """
 
-from __future__ import annotations
-
 import re
 import struct
 import zlib

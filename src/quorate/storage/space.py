@@ -25,8 +25,6 @@ Invariant: a disk that is full stays so until a quarter more than the reserve is
 state does not flap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple

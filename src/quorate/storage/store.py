@@ -20,8 +20,6 @@ it never loses data silently. The hard state may be behind the epoch of the snap
 snapshot of applied entries got durable before this node's own log did.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -9,8 +9,6 @@ CRC that its first record continues (docs/internals/wal-format.md).
 Invariant: a group is reported at most once for each place where its header is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ damaged; then only what is before the damage is used.
 Invariant: the directory is only read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

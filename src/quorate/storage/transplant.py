@@ -16,8 +16,6 @@ Invariants:
     * what is in the new directory is durable on return
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from hashlib import sha256

@@ -18,8 +18,6 @@ Invariants:
     * a new hard state is in two groups before ``append`` returns, so neither does a cut last group
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

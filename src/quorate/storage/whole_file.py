@@ -5,8 +5,6 @@ Contents are opaque here; callers validate what they read.
 Invariant: after a power loss, a replaced file holds either all old bytes or all new ones.
 """
 
-from __future__ import annotations
-
 from quorate.storage.disk import Disk
 
 

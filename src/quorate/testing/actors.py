@@ -4,8 +4,6 @@ The date runs in real time, except within ``advance`` and ``settle``. There it s
 anything runs, so a slow machine skips no occurrence of a reminder.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, suppress

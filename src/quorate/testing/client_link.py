@@ -5,8 +5,6 @@ A node grants no hang-up timeout behind a proxy, which it detects by the address
 That is safe because the relay hangs up on a node only after the client has.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from quorate.errors import RemoteProtocolError

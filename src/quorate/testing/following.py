@@ -1,7 +1,5 @@
 """Points a process and its children at a test server: ``client/stand_ins.py`` and the variables."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

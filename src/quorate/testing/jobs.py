@@ -1,7 +1,5 @@
 """Lets the jobs of this process on a test's node go by the date of ``quorate_actors``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

@@ -7,8 +7,6 @@ partition never reaches its target.
 Invariant: the relay buffers at most one chunk for each direction of a connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

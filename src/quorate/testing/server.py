@@ -6,8 +6,6 @@ password from the handshake, so faults work for clients of any library and in an
 Invariant: the node does not outlive this process; it stops when its standard input ends.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

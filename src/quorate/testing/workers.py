@@ -5,8 +5,6 @@ An application's worker may be on another thread's event loop, as under FastAPI'
 Invariant: a worker's state is read and changed only on its own loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """Connecting with or without TLS, as ``loop.create_connection`` does."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from typing import Final, cast

@@ -3,8 +3,6 @@
 Reasons that are not in the tables keep OpenSSL's wording.
 """
 
-from __future__ import annotations
-
 import ssl
 
 PLAINTEXT = "it speaks plaintext, and this address takes TLS only: give it certificates"

@@ -1,7 +1,5 @@
 """Adjusts how asyncio's own transports read for a client or a worker."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final, cast
 

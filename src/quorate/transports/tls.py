@@ -22,8 +22,6 @@ Invariants:
     * a lost connection leaves no reference cycle (``node/memory.py``)
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections import deque

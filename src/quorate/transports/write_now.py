@@ -10,8 +10,6 @@ A TLS transport (``tls.py``) has no descriptor; it does the same after encryptin
 Invariant: bytes leave in order, because the fast path is taken only while the buffer is empty.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Final

@@ -7,8 +7,6 @@ undone, and of one znode many times. It changes nothing in the tree.
 Listeners belong to one node and are not state: loading a snapshot removes them all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.tree.store.znode import Stored

@@ -3,8 +3,6 @@
 Each use compares an entry with the parent's counters. It is not state.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from quorate.protocol.jute import INT

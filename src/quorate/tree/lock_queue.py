@@ -11,8 +11,6 @@ contenders list the queue (``client/core/recipes/contender.py``).
 Invariant: every admitted contender has a lower number than every waiting one.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final

@@ -9,8 +9,6 @@ The whole request is parsed first, so a malformed one changes nothing. Its size 
 frame, and every part takes at least nine bytes.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError

@@ -12,8 +12,6 @@ Invariants:
     * but for those frames, at most ``PARKED_BYTES_MAX`` are parked
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.fast_zlib import crc32

@@ -8,8 +8,6 @@ The rules are those of ZooKeeper's ``PathUtils``, which works on UTF-16 units: i
 surrogates, hence all characters outside the basic plane, and the private use area.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

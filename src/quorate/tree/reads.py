@@ -4,8 +4,6 @@ A read changes no replicated state, but may arm a watch. The caller decides whet
 fresh enough. ``exists`` is the only read that arms a watch on a missing path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from struct import Struct
 from typing import Any, Final, TypeAlias

@@ -4,8 +4,6 @@ The code that parsed the request turns an error into a reply. Each is raised bef
 the request had no effect (a multi undoes its earlier parts).
 """
 
-from __future__ import annotations
-
 
 class Refused(Exception):
     """The request is answered with ``code`` (an ``ErrorCode``); nothing was changed."""

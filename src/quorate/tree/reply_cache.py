@@ -6,8 +6,6 @@ reads all over a large tree pay only a look-up; it is emptied now and then for w
 Invariant: every change that a reply shows changes the data, ``mzxid``, ``pzxid`` or ``aversion``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.tree.listing_cache import ListingCache

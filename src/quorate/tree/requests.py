@@ -12,8 +12,6 @@ Budget, reply included: setData 2 us, create 4 us. To meet it, setData, create a
 delete are unpacked by hand instead of through ``jute.Reader``.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

@@ -19,8 +19,6 @@ Invariants (``check_state`` verifies them in tests):
     9. a group has only znodes that it owns, shells and strays; its locks are those of its ledger.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 

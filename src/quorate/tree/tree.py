@@ -19,8 +19,6 @@ Rejected: resolving writes at the leader and shipping idempotent transactions (Z
 apply, in log order, is simpler and lets raw frames travel.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 

@@ -13,8 +13,6 @@ The gate (``access/gate.py``) refuses first. Then, in a group, each may raise ``
 The caller advances ``state.zxid`` after a successful write; a refused write takes no zxid.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.cache_layout import is_hold

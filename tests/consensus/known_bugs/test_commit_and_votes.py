@@ -1,7 +1,5 @@
 """Known bugs 1 to 20: commit index, truncation, votes. The list is docs/internals/known-bugs.md."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Known bugs 61 to 66: elections, sessions, end to end. The list is known-bugs.md."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.engine import Received, TransferLeadership

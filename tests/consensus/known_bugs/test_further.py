@@ -1,7 +1,5 @@
 """Known bugs F1 to F9: rollbacks, acknowledgements, transfers. The list is known-bugs.md."""
 
-from __future__ import annotations
-
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import SnapshotMeta
 from quorate.consensus.raft import engine, follower, voting

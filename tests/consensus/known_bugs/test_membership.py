@@ -4,8 +4,6 @@ Some scenarios ask for changes as a user would; where that cannot lead to the si
 others failed, they put configuration entries into logs by hand.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import Entry, EntryKind

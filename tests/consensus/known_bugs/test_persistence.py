@@ -1,7 +1,5 @@
 """Known bugs 21 to 30: what is on disk before a message leaves. The list is known-bugs.md."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.configuration import Configuration

@@ -1,7 +1,5 @@
 """Known bugs 53 to 60: reads that must not be stale. The list is docs/internals/known-bugs.md."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Known bugs 43 to 52: snapshots and what they replace. The list is known-bugs.md."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.configuration import Configuration

@@ -1,7 +1,5 @@
 """Dissertation §3.10: leadership that a leader gives away by itself; and members without data."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.configuration import Configuration

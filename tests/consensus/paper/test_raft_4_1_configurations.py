@@ -1,7 +1,5 @@
 """Dissertation §4.1 and §4.3: configurations found in the log, rolled back, joint."""
 
-from __future__ import annotations
-
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.entry import Entry, EntryKind
 from support.known_bugs import configuration_entry, offer

@@ -1,7 +1,5 @@
 """Dissertation chapter 4: adding, removing and replacing members while the cluster works."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.configuration import Configuration

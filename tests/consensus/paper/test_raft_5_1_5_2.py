@@ -1,7 +1,5 @@
 """Raft §5.1 (terms) and §5.2 (leader election), with the dissertation's pre-vote and stickiness."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.engine import PeerClosed, Received, Tick

@@ -1,7 +1,5 @@
 """Raft §5.3 (log replication) and §5.4 (safety)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.engine import Persisted, Propose, Received

@@ -1,7 +1,5 @@
 """Raft §7 (snapshots) and the dissertation's §3.10 (transfer) and §6.4 (reads)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.engine import (

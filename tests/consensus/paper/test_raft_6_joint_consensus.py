@@ -1,7 +1,5 @@
 """Raft §6 and dissertation §4.3: while two configurations meet, both decide."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus import member_change

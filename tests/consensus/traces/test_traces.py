@@ -4,8 +4,6 @@
 Commit a changed transcript only if you can say why it changed.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads the journal that ``billing.py`` writes, and finds what breaks the guide's promises."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Machines that run each program of the guide, started by the commands that the page shows."""
 
-from __future__ import annotations
-
 import configparser
 import http.client
 import re

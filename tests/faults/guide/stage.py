@@ -4,8 +4,6 @@ One thread does everything: while it waits, it restarts what has ended, continue
 long enough, and plays cron.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

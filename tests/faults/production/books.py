@@ -3,8 +3,6 @@
 All times are seconds on the machine's monotonic clock.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """Hosts in network namespaces, each with a disk of its own, and the services that run on them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """What happens to a site in a year. Each function returns when the operator is done."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Keeps the operator of a rehearsal to the commands and settings that the manual gives."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The operator's planned work, as the pages of docs/operations describe it."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterable, Mapping

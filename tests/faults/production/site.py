@@ -1,7 +1,5 @@
 """What an operator looks after: nodes on three hosts, and two teams' programs on two others."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

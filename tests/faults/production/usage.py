@@ -1,7 +1,5 @@
 """The memory and the descriptors of processes, and whether they keep growing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

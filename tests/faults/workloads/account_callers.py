@@ -1,7 +1,5 @@
 """The callers of accounts.py: tellers, and an auditor for each account."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

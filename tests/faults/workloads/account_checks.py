@@ -1,7 +1,5 @@
 """Compares what the callers of accounts.py were told with the accounts' journals."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field

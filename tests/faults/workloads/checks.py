@@ -4,8 +4,6 @@ They are pure functions, so that ``test_checks.py`` can give each a bad history.
 A request is doubtful if it was never answered: it may have happened, once.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Three nodes and any number of contender processes, on a network that can be partitioned."""
 
-from __future__ import annotations
-
 import math
 import os
 import subprocess

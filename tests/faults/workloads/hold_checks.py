@@ -4,8 +4,6 @@ All times are seconds on the machine's monotonic clock. Holds are ordered by the
 were first sure, never by their fences, so that a wrong fence cannot hide itself.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Clients that use kazoo's recipes, or what the recipes are made of: a lock and a queue."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Uninterrupted writes that show every error, every lost connection and the longest gap."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Clients that watch, and clients whose znodes live as long as they do."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Clients that write and read: no write may be lost or happen twice."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Any

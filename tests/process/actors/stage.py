@@ -4,8 +4,6 @@ Methods of actors reach the test's ``Stage`` through ``stage()``: they ``note`` 
 stands for I/O, and wait at a ``gate``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections import defaultdict

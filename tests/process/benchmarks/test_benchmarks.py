@@ -1,7 +1,5 @@
 """The comparisons run to their end at tiny sizes, and their results make tables."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 What it costs itself is checked by ``python bench load-cost``.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The site that `make docs` builds: links, what it loads, search, and narrow screens."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

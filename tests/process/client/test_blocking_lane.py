@@ -1,7 +1,5 @@
 """The blocking client's callers do their own I/O, and may be interrupted anywhere in it."""
 
-from __future__ import annotations
-
 import gc
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """The project's own client against real servers, quorate's and ZooKeeper's, with kill -9."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from pathlib import Path

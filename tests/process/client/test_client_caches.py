@@ -1,7 +1,5 @@
 """Caches among forks, threads and blocked loops, on real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

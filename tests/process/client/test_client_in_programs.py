@@ -1,7 +1,5 @@
 """The client among forks, signals, gevent, pauses and outages, on a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import subprocess

@@ -1,7 +1,5 @@
 """A thread that is stopped at a barrier learns whether it has passed."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Recipes among kills, threads and kazoo, against quorate and against ZooKeeper."""
 
-from __future__ import annotations
-
 import functools
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Clients and commands find a real node through variables and URLs."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """Decoded settings in a forked child."""
 
-from __future__ import annotations
-
 import pytest
 
 from process.client.test_client_in_programs import run

@@ -1,7 +1,5 @@
 """A blocking client that opens at its first use, among threads, outages, forks and gevent."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A client at module level: opened again, on another event loop, and under the pytest fixtures."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

@@ -1,7 +1,5 @@
 """Transactions that read, and ``if_unchanged``, in the blocking client."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 

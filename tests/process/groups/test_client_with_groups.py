@@ -4,8 +4,6 @@ The clients enter through group 3. Their chroot is in group 1, ``/far`` is place
 ``/wide`` is spread. tests/simulation/client/test_groups.py runs the scenarios with asyncio.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

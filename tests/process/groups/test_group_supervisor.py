@@ -1,7 +1,5 @@
 """Real groups settle what a killed client has left, or say why they cannot."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from types import SimpleNamespace

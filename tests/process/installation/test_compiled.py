@@ -1,7 +1,5 @@
 """Compiled modules do what their sources do, and run only while they fit them."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -3,8 +3,6 @@
 A program of a few lines stands for the compiler here; ``test_compiled.py`` is about its result.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pkgutil

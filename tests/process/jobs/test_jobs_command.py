@@ -1,7 +1,5 @@
 """``quorate jobs`` on a real node."""
 
-from __future__ import annotations
-
 import json
 import threading
 

@@ -3,8 +3,6 @@
 A control plane is slow to start, so each test is a story, and each chapter makes one claim.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """``quorate machine`` as its manual describes it, and with its operators' mistakes."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """``quorate machine`` with real processes: dead, wiped and drained machines."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """``--id auto``: nodes with the same settings found, join, replace and leave, as pods do."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A cluster begins once: lost disks, old nodes and removed ones found no second one."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Ids of nodes that are gone: free in a recovered cluster, and never again in a living one."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

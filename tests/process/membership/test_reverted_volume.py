@@ -1,7 +1,5 @@
 """A real node whose data directory goes back to a snapshot."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Calls that hang or crash in real processes fail alone, and need no operator."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """Replicated objects on real nodes, through the blocking client and the shell."""
 
-from __future__ import annotations
-
 import json
 import signal
 import threading

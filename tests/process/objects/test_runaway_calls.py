@@ -1,7 +1,5 @@
 """Callers that send endless loops and huge arguments harm nobody else."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections import Counter

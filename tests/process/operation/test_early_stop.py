@@ -1,7 +1,5 @@
 """A stop signal ends a node with code 0 at every moment of its start, also as PID 1."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What a production process loads. Import contracts cannot see modules that are loaded by name."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """``quorate status`` and ``cluster wait`` on real nodes, in the cases that confuse people."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Real nodes say, at any one address, why they tolerate less or have no quorum."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Nobody sets the machine's clock: ``QUORATE_TEST_CLOCK`` names a file that says h
 is ahead (``node/clock.py``).
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """kazoo at a real node: SASL and certificates as identities, and nothing for strangers."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """SIGHUP on real nodes: they read their files again and serve on, whatever is in the files."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time

@@ -1,7 +1,5 @@
 """DNS on real nodes, with dig and HAProxy. Nothing here asks the system's resolver."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """DNS through Unbound, which listens on loopback and sends every query to the test's nodes."""
 
-from __future__ import annotations
-
 import re
 import socket
 import subprocess

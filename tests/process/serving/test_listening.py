@@ -1,7 +1,5 @@
 """Where a real node listens: both families on one wildcard, a list of addresses, in a pod."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

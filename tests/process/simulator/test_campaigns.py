@@ -1,7 +1,5 @@
 """Campaigns on one machine keep what they have found, whatever happens to them or their workers."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ Within one process equal dict and set orders could hide a dependency on ``hash``
 with different ``PYTHONHASHSEED`` they cannot. ``test_simulation_pool.py`` does this for drawn runs.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 ``-s`` prints the reports; ``-k correct --quorate-seeds 1000`` is the long run.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

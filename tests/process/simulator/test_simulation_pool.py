@@ -1,7 +1,5 @@
 """Pools of real processes: the same verdicts as in one process, and nothing is left behind."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

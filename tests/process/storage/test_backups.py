@@ -1,7 +1,5 @@
 """Backups of real nodes are fresh or say otherwise, and fences rise across restores."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

@@ -4,8 +4,6 @@ No person does anything: once the node is killed and started by whoever watches 
 the damage itself while it runs.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The day after: a backup taken from a running cluster, and a cluster from one directory."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Nobody restarts anything: the nodes stay up, say what is wrong, and go on when there is room again.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

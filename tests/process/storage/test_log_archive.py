@@ -1,7 +1,5 @@
 """The log archive on real nodes: what an operator sees, witnesses, and a roll-back."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Real nodes whose last write is damaged, or whose files vanish while they run."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

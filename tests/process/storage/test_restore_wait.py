@@ -1,7 +1,5 @@
 """Real nodes after a restore or a recovery: the wait for old leases, and what commands say."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A running cluster is rewound, and the result is restored."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate import connect_sync

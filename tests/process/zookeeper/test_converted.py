@@ -1,7 +1,5 @@
 """Nodes that run from converted files, as they come out of ``quorate convert``."""
 
-from __future__ import annotations
-
 import subprocess
 import urllib.error
 import urllib.request

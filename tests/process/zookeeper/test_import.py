@@ -1,7 +1,5 @@
 """Moving from a running ZooKeeper (or another quorate) while its clients go on writing."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -4,8 +4,6 @@ Each runs on several clients of a real cluster, each client on a node of its own
 kazoo's; the rest is a few lines here, as an application would write them.
 """
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable, Iterator

@@ -18,8 +18,6 @@ its own, so that nothing that ran before leaves traces::
     python tests/repository/cost/counted_work.py --teams     without and with an access policy
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """No operation does more work than the committed baseline says; see ``counted_work.py``."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """deploy/systemd: the backup service and its timer fit the command that they run."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess

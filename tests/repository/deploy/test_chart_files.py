@@ -1,7 +1,5 @@
 """The chart, rendered without a cluster, and the manifests that are generated from it."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

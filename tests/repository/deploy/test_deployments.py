@@ -4,8 +4,6 @@ No systemd or container engine runs here: files are parsed, and what they say is
 compared with the node's settings, pages and exit codes. ``systemd-analyze`` is asked where it is.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Which Python ``make`` takes."""
 
-from __future__ import annotations
-
 import runpy
 
 import pytest

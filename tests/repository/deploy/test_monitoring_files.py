@@ -1,7 +1,5 @@
 """deploy/: alert rules and dashboard ask for metrics that exist; promtool agrees, where it is."""
 
-from __future__ import annotations
-
 import json
 import re
 import runpy

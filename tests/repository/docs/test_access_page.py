@@ -1,7 +1,5 @@
 """access.md is executed: its settings, its users, and its Python against one node."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

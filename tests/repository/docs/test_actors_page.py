@@ -1,7 +1,5 @@
 """docs/guides/actors.md and examples/shop are executed: classes, callers, workers and tests."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The signatures of the documented API: its durations, and how the reference shows them."""
 
-from __future__ import annotations
-
 import ast
 import re
 

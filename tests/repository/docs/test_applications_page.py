@@ -1,7 +1,5 @@
 """docs/guides/applications.md lists the files of examples/applications. tests/faults runs them."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

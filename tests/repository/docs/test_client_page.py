@@ -1,7 +1,5 @@
 """The pages of the client and its recipes are executed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands of ``quorate`` that pages show have the names and options that pages give them."""
 
-from __future__ import annotations
-
 import re
 
 import click

@@ -1,7 +1,5 @@
 """The programs in examples/ run against a local cluster and tell the story they promise."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """docs/reference/guarantees.md names every exemption of the simulator, and each one is in use."""
 
-from __future__ import annotations
-
 import re
 
 from quorate.lab.simulation.exemptions import Exemption

@@ -1,7 +1,5 @@
 """The pages about monitoring say what nodes export and write."""
 
-from __future__ import annotations
-
 import re
 
 from quorate.events import EVENTS

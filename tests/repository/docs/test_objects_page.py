@@ -1,7 +1,5 @@
 """objects.md is executed: its class, its programs, its shell commands and its upgrade."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

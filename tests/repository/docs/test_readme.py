@@ -4,8 +4,6 @@
 dry-run. Every other block runs as written.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

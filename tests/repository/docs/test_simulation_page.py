@@ -1,7 +1,5 @@
 """docs/guides/simulation.md says what the code does: its tables, its scenario, its commands."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The messages that docs/operations/troubleshooting.md quotes are ones that quorate writes."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The four parts of the tutorial are followed block by block, and show what their pages show."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

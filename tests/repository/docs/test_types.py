@@ -1,7 +1,5 @@
 """Programs that use the client are clean under the strict modes of mypy and pyright."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

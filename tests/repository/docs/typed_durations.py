@@ -1,7 +1,5 @@
 """Durations as ``timedelta``, and clients at module level, for mypy and pyright; never run."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import assert_type
 

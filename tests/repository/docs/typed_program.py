@@ -1,7 +1,5 @@
 """What type checkers must infer for a user's program. Checked by test_types.py, never run."""
 
-from __future__ import annotations
-
 from typing import assert_type
 
 import quorate

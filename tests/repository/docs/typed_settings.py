@@ -1,8 +1,6 @@
 # pyright: reportUnnecessaryTypeIgnoreComment=error
 """Followed settings, for ``test_types.py``; never run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import assert_type
 

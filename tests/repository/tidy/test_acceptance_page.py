@@ -1,7 +1,5 @@
 """docs/internals/acceptance.md says which test shows which claim, and says it truly."""
 
-from __future__ import annotations
-
 import acceptance
 import pytest
 

@@ -7,8 +7,6 @@ In the packages of ``READ_IN_ORDER``, imports under ``TYPE_CHECKING`` count too:
 their files in an order in which none mentions a class of a later one.
 """
 
-from __future__ import annotations
-
 from graphlib import CycleError, TopologicalSorter
 from itertools import combinations
 from pathlib import Path

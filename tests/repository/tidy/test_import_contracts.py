@@ -1,7 +1,5 @@
 """Each import contract of pyproject.toml can break. That they hold is checked by ``make``."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

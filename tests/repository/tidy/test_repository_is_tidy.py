@@ -4,8 +4,6 @@ What each rule wants and why stands in ``determinism.py`` and ``style.py``; that
 ``test_rules_can_fail.py``.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

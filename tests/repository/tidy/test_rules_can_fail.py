@@ -3,8 +3,6 @@
 A rule that cannot fail protects nothing; one that cries wolf gets switched off.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

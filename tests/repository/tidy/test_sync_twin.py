@@ -1,7 +1,5 @@
 """The blocking client is what its asyncio twin says, word for word."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from pathlib import Path

@@ -3,8 +3,6 @@
 Figure 1 of the ZAB paper is played on Raft here, and on the other two in ``consensus/paper``.
 """
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ The very same ``SessionCore`` runs below ``quorate.connect``; here time, network
 virtual, and the nodes are checked as in every simulation.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Caches on simulated nodes: virtual time shows exactly who waits for whom."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

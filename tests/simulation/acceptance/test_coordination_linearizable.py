@@ -5,8 +5,6 @@ answers tell the new version, so the model of a znode leaves the checker little 
 sync and then get. Local reads, without sync, promise less: the order of each client.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import pytest

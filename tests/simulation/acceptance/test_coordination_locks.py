@@ -1,7 +1,5 @@
 """The client's locks on simulated nodes: virtual time shows exactly how long they last."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

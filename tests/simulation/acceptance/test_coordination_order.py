@@ -1,7 +1,5 @@
 """What one client may rely on: its order, the ready znode, and never going back."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol.zookeeper import OpCode

@@ -1,7 +1,5 @@
 """Sessions and watches while everything fails at once, over many seeds."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import pytest

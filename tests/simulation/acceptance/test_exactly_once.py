@@ -4,8 +4,6 @@ The client's own node is killed in the middle of its commands, or the leader, or
 its session elsewhere and sends everything unanswered again. Then it asks for every answer again.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol.zookeeper import OpCode

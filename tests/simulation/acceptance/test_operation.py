@@ -1,7 +1,5 @@
 """Operating it: damage, recovery, guarded operations, disagreement, failover and status."""
 
-from __future__ import annotations
-
 from statistics import median
 
 import pytest

@@ -3,8 +3,6 @@
 The two are Rafter's examples: one that answers what it is told, and one that keeps tables.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -7,8 +7,6 @@ what its sender's disk holds when it leaves, and each vote with all votes of the
 lives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Who leads: a node that returns does not disturb, leadership moves on request."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.engine import TransferLeadership

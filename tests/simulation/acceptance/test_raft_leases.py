@@ -4,8 +4,6 @@ Engines first, rule by rule, each with the same story told without the rule; the
 under drifting clocks, checked by the linearizability checker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

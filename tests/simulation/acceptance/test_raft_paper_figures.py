@@ -3,8 +3,6 @@
 Figure 8 is a story in ``consensus/traces/raft``.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.settings import EngineSettings

@@ -4,8 +4,6 @@ ReadIndex (dissertation §6.4), which needs no clocks. Reads by lease and their 
 file of their own, ``test_raft_leases.py``.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.engine import Received, Tick

@@ -1,7 +1,5 @@
 """Bounded logs, exactly-once, and what a write costs."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.lab.simulation.model.links import LinkQuality

@@ -1,7 +1,5 @@
 """Snapshots on their way while everything else happens (RA-6; etcd #18055, ZK-3642, ZK-4925)."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Points of Rafter, an early Raft in Erlang, that hold here too: RF-3, RF-6 and RF-7."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.settings import EngineSettings

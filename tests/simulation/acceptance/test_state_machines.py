@@ -1,7 +1,5 @@
 """The state machine's part of the bargain: deterministic, total, replayable."""
 
-from __future__ import annotations
-
 import time
 import zlib
 from collections.abc import Iterable

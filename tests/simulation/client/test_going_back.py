@@ -1,7 +1,5 @@
 """``snapshot rewind`` and ``log find``, on the directories of simulated nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """A ``timedelta`` takes exactly as long as its milliseconds, in every call that waits."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

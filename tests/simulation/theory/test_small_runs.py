@@ -6,8 +6,6 @@ come from wrong handling of errors that were signalled. So: three nodes, two cli
 seconds find most of what we plant, and every operation on the disk is made to fail once.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

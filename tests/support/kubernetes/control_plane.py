@@ -1,7 +1,5 @@
 """etcd, the API server and the controllers on loopback, with RBAC and restricted pod security."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import secrets

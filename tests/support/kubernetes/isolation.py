@@ -1,7 +1,5 @@
 """Runs a test again in namespaces of its own. Its processes and its network end with it."""
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

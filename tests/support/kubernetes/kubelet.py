@@ -1,7 +1,5 @@
 """Runs the pods that the API server lists, probes them, and reports their status."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import re

@@ -1,7 +1,5 @@
 """A pod's address, files and process: the command is PID 1, and sees its volumes at their paths."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

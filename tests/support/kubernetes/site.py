@@ -1,7 +1,5 @@
 """A Kubernetes cluster with one installation of quorate, as its operator sees it."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

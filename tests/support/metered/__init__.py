@@ -1,7 +1,5 @@
 """Programs for the tests of ``quorate.objects.metering``. They need no pytest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType

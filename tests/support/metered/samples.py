@@ -2,8 +2,6 @@
 
 # ruff: noqa: B018, B032, C416, E702, FURB192, PLC3002, PLW0108, PLW0120, PLW0603, UP031
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import copy

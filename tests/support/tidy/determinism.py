@@ -4,8 +4,6 @@ They look at syntax only and know no types, so they err on the quiet side: a set
 without annotation is not seen. The simulator's digests are the second net.
 """
 
-from __future__ import annotations
-
 import ast
 
 from support.tidy.source import Finding, Source

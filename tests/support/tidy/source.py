@@ -4,8 +4,6 @@ Rules are functions from a ``Source`` to a list of ``Finding``; they read no fil
 each is tested with a few lines of planted text (``test_rules_can_fail.py``).
 """
 
-from __future__ import annotations
-
 import ast
 import subprocess
 from collections.abc import Iterator

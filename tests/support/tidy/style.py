@@ -1,7 +1,5 @@
 """Rules about how the code reads: docstrings, terms, honest tests, file modes."""
 
-from __future__ import annotations
-
 import ast
 import itertools
 import re

@@ -1,7 +1,5 @@
 """The benchmarks of Python programs refuse wrong answers."""
 
-from __future__ import annotations
-
 import pytest
 from caller import check_counted
 from feeds_reader import Tally

@@ -1,7 +1,5 @@
 """``python bench`` and ``python tests/faults`` offer only what is there."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Figures that every measurement shares: quantiles, and how long it will still take."""
 
-from __future__ import annotations
-
 import command_line
 import pytest
 from results import quantile

@@ -1,7 +1,5 @@
 """Who cannot plot is told before anything is measured."""
 
-from __future__ import annotations
-
 import plots
 import pytest
 

@@ -1,7 +1,5 @@
 """Tables, plots and the page show what the lines of JSON hold."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from xml.etree import ElementTree as ET
 

@@ -1,7 +1,5 @@
 """Verdicts and projections follow from the measurements."""
 
-from __future__ import annotations
-
 import pytest
 import summaries
 from results import Results

@@ -1,7 +1,5 @@
 """Whatever a measurement starts ends with it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

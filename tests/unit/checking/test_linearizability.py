@@ -1,7 +1,5 @@
 """Verdicts: budgets, objects, races between searches, and what a counterexample tells."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation

@@ -1,7 +1,5 @@
 """Long histories: short explanations, linear work, and limits that hold in every phase."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Any
 

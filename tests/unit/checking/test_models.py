@@ -1,7 +1,5 @@
 """Every model rejects the mistake it exists for, and accepts the same history repaired."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The recorder: live calls become a history that a checker may trust."""
 
-from __future__ import annotations
-
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count

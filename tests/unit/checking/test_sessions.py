@@ -1,7 +1,5 @@
 """Sessions of local reads: each sees one history, and only forwards."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Counter-examples to draw, and a model that knows their words."""
 
-from __future__ import annotations
-
 from quorate.checking.history import UNKNOWN_RETURN, Operation
 from quorate.checking.models import model_named
 from quorate.checking.verdict import Answer, Counterexample, Verdict

@@ -1,7 +1,5 @@
 """EDN: values, places and bounds."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.checking.edn import DEPTH_MAX, read_edn

@@ -1,7 +1,5 @@
 """Counter-examples as text: complete, narrow, and harmless to a terminal."""
 
-from __future__ import annotations
-
 import textwrap
 
 import pytest

@@ -1,7 +1,5 @@
 """Jepsen's conventions, for every model that is inferred and in every format; the initial value."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

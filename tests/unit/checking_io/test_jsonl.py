@@ -1,7 +1,5 @@
 """JSONL histories: what is read, what is written, and what is refused with which message."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Jepsen's EDN and its etcd logs: what each line means."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.checking.history import History, Operation

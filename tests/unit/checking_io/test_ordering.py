@@ -1,7 +1,5 @@
 """Concatenated logs: timestamps decide the order, or the reader says why they cannot."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

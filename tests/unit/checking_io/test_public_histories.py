@@ -1,7 +1,5 @@
 """Histories of real systems with known verdicts, where somebody has them on disk."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

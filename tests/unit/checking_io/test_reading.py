@@ -1,7 +1,5 @@
 """Recognising a history by its content, and the model by the functions in it."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The page: well formed, alone, and nothing but text from the history."""
 
-from __future__ import annotations
-
 import re
 import xml.etree.ElementTree as ET
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """Backup files: made whole and private or not at all, and pruned without losing a good one."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``quorate snapshot save`` against scripted nodes: which one it asks, and what it believes."""
 
-from __future__ import annotations
-
 import json
 import time
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """``quorate check``: what it prints, and with which exit code it ends."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

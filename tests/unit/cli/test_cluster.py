@@ -1,7 +1,5 @@
 """``quorate cluster``: a leader's page as text, and what became of a change."""
 
-from __future__ import annotations
-
 import json
 import socket
 from typing import Any

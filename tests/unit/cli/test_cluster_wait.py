@@ -1,7 +1,5 @@
 """``quorate cluster wait``, and what single nodes add to their leader's picture."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

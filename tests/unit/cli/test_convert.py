@@ -1,7 +1,5 @@
 """``quorate convert``: from zoo.cfg to settings that a node accepts."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from itertools import combinations

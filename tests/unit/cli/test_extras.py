@@ -1,7 +1,5 @@
 """A command that lacks an extra says which one to install."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

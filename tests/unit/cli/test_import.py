@@ -1,7 +1,5 @@
 """``quorate import``: what is copied and deleted, between two trees that a test plays."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The controller's rule: which pod is replaced, and when members leave."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """``quorate log``: what it shows, its exit codes, and that it touches nothing."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Directories for members of a new cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Without a leader, the commands speak for the cluster only if enough of its voters answer."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Directories made from an old one or from a backup begin above every incarnation in it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

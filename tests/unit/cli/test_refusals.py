@@ -1,7 +1,5 @@
 """Commands refuse input that is past a limit or misleading, in a short message that says why."""
 
-from __future__ import annotations
-
 import io
 import random
 import shlex

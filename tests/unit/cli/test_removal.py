@@ -1,7 +1,5 @@
 """``quorate cluster remove`` by address: repeatable, and safe against a mistyped list."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

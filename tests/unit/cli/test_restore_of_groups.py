@@ -1,7 +1,5 @@
 """``quorate snapshot restore`` of a backup of all groups: an operator's mistakes."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``quorate shell``: what people type and what programs read, without a server."""
 
-from __future__ import annotations
-
 import io
 import json
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """``quorate simulate``: what is printed, what is written, and the exit codes."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """Saving a snapshot: what nodes store compressed is a backup of plain bytes."""
 
-from __future__ import annotations
-
 import zlib
 
 import pytest

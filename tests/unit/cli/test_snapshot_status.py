@@ -1,7 +1,5 @@
 """``quorate snapshot status``: a backup is read to its end before it is called whole."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

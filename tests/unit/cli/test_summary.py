@@ -1,7 +1,5 @@
 """``quorate status``: what several servers' answers come to, and its exit codes."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

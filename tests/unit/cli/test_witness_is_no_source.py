@@ -1,7 +1,5 @@
 """A witness keeps no data: nothing can be recovered or restored from what it has."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

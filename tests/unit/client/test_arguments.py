@@ -1,7 +1,5 @@
 """Arguments of unusual and of wrong types; ``test_compiled.py`` repeats this when compiled."""
 
-from __future__ import annotations
-
 import asyncio
 from enum import IntEnum, StrEnum
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Requests that bypass an idle router, compared with what the router does."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

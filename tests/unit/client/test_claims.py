@@ -1,7 +1,5 @@
 """A router whose holds, ephemerals and watches follow a move, against scripted groups."""
 
-from __future__ import annotations
-
 from quorate.client.core import cuts, requests
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.session import Phase

@@ -1,7 +1,5 @@
 """What ``Client`` and ``Watch`` make of answers, with an engine that a test plays."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 

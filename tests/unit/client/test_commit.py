@@ -1,7 +1,5 @@
 """Two-phase commit against scripted groups: each rule, and each point at which it can fail."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

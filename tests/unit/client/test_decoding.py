@@ -1,7 +1,5 @@
 """Decoding the data of a followed znode."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from pathlib import Path

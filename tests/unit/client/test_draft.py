@@ -1,7 +1,5 @@
 """What a transaction sees, what it sends, and when it runs again."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """The lease, and what survives a connection or a session, with a service that the test plays."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import pickle

@@ -1,7 +1,5 @@
 """The pure parts of a periodic job: its agenda, and the checks of its arguments."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

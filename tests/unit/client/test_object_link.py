@@ -1,7 +1,5 @@
 """What a handle does with answers that are not final, against a node that a test plays."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

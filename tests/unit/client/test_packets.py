@@ -1,7 +1,5 @@
 """When the asyncio client's requests leave, and which of them share a packet."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

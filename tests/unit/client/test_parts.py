@@ -1,7 +1,5 @@
 """The smaller parts of the client: frames, hosts, paths, roaming, watches, errors, values."""
 
-from __future__ import annotations
-
 import copy
 import random
 import subprocess

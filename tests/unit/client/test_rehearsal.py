@@ -1,7 +1,5 @@
 """A lock that a calling thread takes itself, compared with what the session does."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

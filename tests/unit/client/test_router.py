@@ -1,7 +1,5 @@
 """The router: sessions per group, the way of a request, reads, watches, recipes and closing."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

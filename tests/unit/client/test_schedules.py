@@ -1,7 +1,5 @@
 """Schedules follow crontab(5) and cron(8), or are refused with the reason."""
 
-from __future__ import annotations
-
 import random
 import re
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """The client's session core: connections, heartbeats, answers, and what becomes of requests."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests, sasl

@@ -1,7 +1,5 @@
 """Where a client's settings come from: arguments, variables and URLs. No client is opened."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import traceback

@@ -1,7 +1,5 @@
 """Requests that bypass a quiet session, compared with what the session does."""
 
-from __future__ import annotations
-
 import pytest
 
 import quorate

@@ -1,7 +1,5 @@
 """Reading a spread path, and asking for one, against scripted groups."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

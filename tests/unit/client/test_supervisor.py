@@ -1,7 +1,5 @@
 """The supervisor of group 1 against scripted groups."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core.groups import commit

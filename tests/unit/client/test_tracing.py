@@ -1,7 +1,5 @@
 """The interface to OpenTelemetry, with the real SDK."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,8 +1,6 @@
 """A caller's I/O over TLS, taken over at each of its steps. The signals are real, because ``_ssl``
 runs handlers where no tracer can."""
 
-from __future__ import annotations
-
 import _thread
 import signal
 import socket

@@ -1,7 +1,5 @@
 """How founders agree on a cluster id: one cluster, whatever is lost, killed or wiped."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

@@ -1,7 +1,5 @@
 """Requests about the cluster: passed to the leader, answered with a code and a message."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Whose a node id is: the rules, one by one. Random histories: ../property/test_node_ids.py."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.cluster.node_ids import Claim, MemberRows, check_claim

@@ -1,7 +1,5 @@
 """Clients' reconfigurations as changes of members, and their way to the leader and back."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Who founds, who joins, who is replaced, and with which id."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a node whose disk is full does, rule by rule (``raft/space.py``)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.engine import DiskSpace, HardStatePersisted, Received

@@ -1,7 +1,5 @@
 """Who waits at its start because of what it may have promised, and who need not."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """The log in memory is bounded; a member that lags further is served from the leader's disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

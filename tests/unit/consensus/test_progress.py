@@ -1,7 +1,5 @@
 """What a leader knows about one member: states, window, stall detection."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.entry import SnapshotMeta

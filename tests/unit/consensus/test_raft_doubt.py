@@ -1,7 +1,5 @@
 """Elections with nodes that cut the last group of their log (``consensus/raft/doubt.py``)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.raft import codec, doubt, election, voting

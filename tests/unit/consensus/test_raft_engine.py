@@ -1,7 +1,5 @@
 """The engine at its interface: recovery, effects, statistics."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.configuration import Configuration

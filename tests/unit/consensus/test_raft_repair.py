@@ -3,8 +3,6 @@
 The rules and the argument are in ``consensus/raft/repair.py``.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.configuration import Configuration

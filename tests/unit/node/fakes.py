@@ -1,7 +1,5 @@
 """A recording server, and loop-back helpers: what the process is tested against."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

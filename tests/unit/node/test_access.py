@@ -1,7 +1,5 @@
 """Users of SASL from a file, and the settings that say who clients must be."""
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path

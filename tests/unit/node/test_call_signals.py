@@ -1,7 +1,5 @@
 """The timer of CPU time ends a long query, and nothing else."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 

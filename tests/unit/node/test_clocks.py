@@ -1,7 +1,5 @@
 """The clock that tests can set, and what the log says about clocks, the date and the level."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Cycles that users' code makes are freed, and a growing tree is still never walked."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """The folder ``code``: versions outlive edits, damage is named, and the stamp notices changes."""
 
-from __future__ import annotations
-
 import asyncio
 import stat
 import sys

@@ -1,7 +1,5 @@
 """The values that a class names are part of its version, and a kept copy gets them back."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

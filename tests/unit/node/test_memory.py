@@ -1,7 +1,5 @@
 """Garbage collection: what lives long is looked at once, and what dies leaves no cycles."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

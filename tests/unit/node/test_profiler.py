@@ -1,7 +1,5 @@
 """Where CPU time goes: counted by stack, bounded, written as flame graph tools read it."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from pathlib import Path

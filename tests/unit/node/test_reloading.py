@@ -1,7 +1,5 @@
 """SIGHUP: what is taken up at once, what waits for a restart, and files that cannot be used."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A removed node's files are kept, and it joins anew only with another ticket."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node that waits for others is ready for its service manager, but not before it has to wait."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

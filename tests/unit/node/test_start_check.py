@@ -1,7 +1,5 @@
 """``quorate serve --check``: reports what a start would, without starting or changing anything."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import closing

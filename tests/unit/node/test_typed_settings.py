@@ -1,7 +1,5 @@
 """Settings as people type them are understood or refused, never misread."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Objects in the tree. ``Replicas`` compares every step with a replica that was just restored."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from contextlib import suppress

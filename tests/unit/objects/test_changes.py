@@ -1,7 +1,5 @@
 """What a runner sends of a command gives a node the same state, and is small in a large one."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

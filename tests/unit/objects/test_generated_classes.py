@@ -3,8 +3,6 @@
 ``story(seed).texts`` are the class of a failing seed and its edits.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

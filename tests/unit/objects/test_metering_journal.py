@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLW0108, UP030, UP032
 
-from __future__ import annotations
-
 import ast
 import functools
 import heapq

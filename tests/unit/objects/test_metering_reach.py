@@ -1,7 +1,5 @@
 """Which functions ``instrument`` rewrites, and what stays as it was."""
 
-from __future__ import annotations
-
 import dis
 import pickle
 import sys
@@ -27,7 +25,6 @@ HELPERS = b"""
 def by_attribute(): pass
 """
 SHOP = b"""
-from __future__ import annotations
 import functools, types, typing
 from collections import defaultdict
 from dataclasses import dataclass, field

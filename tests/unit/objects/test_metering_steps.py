@@ -1,7 +1,5 @@
 """Instrumented code does what it did, in a number of steps that only its text and values decide."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """pydantic's models are values like dataclasses."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which files are a class's own, and what their fingerprint depends on."""
 
-from __future__ import annotations
-
 import importlib
 import runpy
 import sys

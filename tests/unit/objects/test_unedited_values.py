@@ -1,7 +1,5 @@
 """Code that nobody has edited, and its callers' stubs, get the answers of release 0.2."""
 
-from __future__ import annotations
-
 import ast
 import os
 import subprocess

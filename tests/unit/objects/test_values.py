@@ -1,7 +1,5 @@
 """A state comes back exactly as it was stored, or is refused with its place."""
 
-from __future__ import annotations
-
 import copy
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The tracker never passes a change that ``save`` would refuse, and never counts too little."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict, deque
 from decimal import Decimal
 from random import Random

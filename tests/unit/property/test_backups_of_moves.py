@@ -1,7 +1,5 @@
 """Backups whose groups are cut and captured at unrelated steps of a move, and their restore."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

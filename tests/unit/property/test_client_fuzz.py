@@ -4,8 +4,6 @@ Whatever happens, nothing raises out of the core, no request has two results, an
 is closed everybody who waits has one.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

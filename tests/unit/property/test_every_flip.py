@@ -5,8 +5,6 @@ For each byte of each file ``quorate log`` is asked, and a node starts with it; 
 and what is believed must be true.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

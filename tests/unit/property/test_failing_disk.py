@@ -5,8 +5,6 @@ acknowledged, or says what it may lack, or refuses with an error that says why. 
 stated by the disk itself: the newest write before a power failure was a lie.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Random work in three groups, with transactions and hand-overs that stay prepared for a while."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from functools import partial

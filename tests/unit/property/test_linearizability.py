@@ -1,7 +1,5 @@
 """The checker against the definition: tiny histories of every model, all orders tried."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from functools import cache
 

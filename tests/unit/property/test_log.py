@@ -1,7 +1,5 @@
 """The log in memory against a plain dict from index to entry."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Configurations and changes: their bytes, and that every way through them is a valid one."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import pairwise
 

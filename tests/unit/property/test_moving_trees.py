@@ -1,7 +1,5 @@
 """Several movers at once, among writes to all kinds of znodes, cuts, and snapshot files."""
 
-from __future__ import annotations
-
 import random
 from itertools import count
 

@@ -3,8 +3,6 @@
 Histories are drawn from seeds and many: what breaks a rule takes five certain steps in a row.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The quorum arithmetic against definitions that are too slow to be wrong."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Raft messages on the wire: nothing is lost, nothing malformed gets in."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

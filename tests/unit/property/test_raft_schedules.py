@@ -4,8 +4,6 @@ RA-1: the five properties of Fig. 3 hold after every step, and after the faults 
 elects a leader, commits and agrees. The seed is the whole identity of a run.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from support.mutants import must_fail

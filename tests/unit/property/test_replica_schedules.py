@@ -4,8 +4,6 @@ The simulator takes the next turn at once when a turn asks for one. A real loop 
 other nodes and people in between; so here, each step is one of these, on one node.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

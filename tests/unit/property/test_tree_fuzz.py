@@ -1,7 +1,5 @@
 """Bytes that were once valid frames: never an exception, and the same result on every replica."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -4,8 +4,6 @@ The model is a plain dict of paths that is deep-copied to undo a multi, and coun
 whenever it is asked. It shares no code with the tree but the numbers of opcodes and errors.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Views against copies of the answers that were taken at their cuts."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

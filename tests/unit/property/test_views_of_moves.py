@@ -1,7 +1,5 @@
 """Views against a model, with a cut at any step of a move, and writes between all steps."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -4,8 +4,6 @@ The claim, for every workload, crash point and draw: what comes back is the stat
 acknowledged, or one of the states that the call in flight passes through, and nothing else.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

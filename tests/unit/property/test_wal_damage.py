@@ -5,8 +5,6 @@ a later group is refused; in the last group it may look torn, and then exactly t
 anywhere else it changes nothing.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The jute reader: exact within its bounds, an error beyond them."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.errors import RemoteProtocolError

@@ -1,7 +1,5 @@
 """The subject of a certificate, compared with what Java 17's ``X500Principal.getName()`` gave."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime as dt
 

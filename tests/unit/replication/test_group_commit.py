@@ -1,7 +1,5 @@
 """When the next entry waits for clients that are about to come back."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.replication.group_commit import (

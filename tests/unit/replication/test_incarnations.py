@@ -1,7 +1,5 @@
 """Numbers of starts: which comes after which, and what people see of them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The log's stopwatch, what clocks agree on, and when a date is corrected."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Level and date as replicated state: notes, the date that stands still, bytes."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.entry import Entry, EntryKind

@@ -1,7 +1,5 @@
 """A removal is remembered until the log has closed the id, also through a snapshot."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.configuration import Configuration

@@ -1,7 +1,5 @@
 """When a snapshot is due: the size of the log against the state's (dissertation §5.1.2)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.errors import InvariantBroken

@@ -3,8 +3,6 @@
 Here without any log: a note that a leader proposes is applied on all nodes at once.
 """
 
-from __future__ import annotations
-
 import random
 from struct import pack
 

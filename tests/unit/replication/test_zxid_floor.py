@@ -1,7 +1,5 @@
 """The zxid floor: a restored cluster jumps once, on all nodes alike, and remembers the gap."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """What a server withholds after a cut."""
 
-from __future__ import annotations
-
 from quorate.lab.mutants import views as mutants
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.integers import header_at

@@ -1,7 +1,5 @@
 """DNS from packet to packet, on the tree of real servers; its settings and URLs."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of replicated classes: which calls are drawn, how they are written, and how they wait."""
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet

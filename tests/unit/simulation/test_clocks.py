@@ -1,7 +1,5 @@
 """Clocks that drift and jump, and disks that slow down and stall."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

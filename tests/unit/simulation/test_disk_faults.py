@@ -1,7 +1,5 @@
 """Each fault of the virtual disk does what it says, and nothing else."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

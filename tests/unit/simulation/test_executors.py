@@ -1,7 +1,5 @@
 """How a campaign deals seeds to an executor, with a scripted one that runs none of them."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import sys

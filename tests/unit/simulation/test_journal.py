@@ -1,7 +1,5 @@
 """A campaign's journal: what it gives back, and which files it refuses without changing them."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each trouble of the virtual network does what it says, one way, and nothing else."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """The pytest plugin: what a user's test run says, and how failures are found again."""
 
-from __future__ import annotations
-
 import re
 from importlib.metadata import entry_points
 from pathlib import Path

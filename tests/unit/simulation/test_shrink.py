@@ -1,7 +1,5 @@
 """Shrinking: what is left fails the same way, is small, and is found the same way every time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A user's state machine: what is checked is seen to fail once each, and a good one passes."""
 
-from __future__ import annotations
-
 import json
 from zlib import crc32
 

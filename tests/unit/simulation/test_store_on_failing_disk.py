@@ -1,7 +1,5 @@
 """The real Store on a virtual disk with each single fault: what it says, and what comes back."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

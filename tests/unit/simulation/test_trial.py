@@ -1,7 +1,5 @@
 """Verdicts of seeds: their JSON form, and the limits on events and real time."""
 
-from __future__ import annotations
-
 import json
 import signal
 import threading

@@ -1,7 +1,5 @@
 """The log archive loses nothing in a crash, shows its gaps, and never stands in a node's way."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Backup files and directories made from them: whole, or refused."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """One contract for the virtual and the real disk: a fake is only worth what it shares with it."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.errors import DiskFailed

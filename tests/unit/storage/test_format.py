@@ -1,7 +1,5 @@
 """wal-format.md and the bytes on disk say the same; a change of either needs a new version."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from zlib import crc32, decompress
 

@@ -1,7 +1,5 @@
 """Files that are deleted or replaced under an open store are written again."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import closing

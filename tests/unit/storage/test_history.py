@@ -1,7 +1,5 @@
 """Reading archive and log while their node goes on, and where a rewind stops."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count
 

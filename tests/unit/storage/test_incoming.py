@@ -1,7 +1,5 @@
 """Snapshots from peers: taken up again where they were, and never put together wrongly (RA-6)."""
 
-from __future__ import annotations
-
 import random
 import zlib
 

@@ -1,7 +1,5 @@
 """A last group that does not parse: torn, or possibly acknowledged and damaged later."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

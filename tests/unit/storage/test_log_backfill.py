@@ -1,7 +1,5 @@
 """A damaged log is put together again from what others have, to the last byte where it can be."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

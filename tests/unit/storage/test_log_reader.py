@@ -1,7 +1,5 @@
 """Entries are read back from the files of a log that is written, cut and compacted meanwhile."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

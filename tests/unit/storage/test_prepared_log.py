@@ -1,7 +1,5 @@
 """The log's next file is prepared ahead of time, and no crash or full disk makes that a risk."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """What only the real disk has: locks, modes, errno."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

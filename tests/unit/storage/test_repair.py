@@ -3,8 +3,6 @@
 What the engine makes of it is in tests/unit/consensus/test_raft_repair.py.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 import pytest

@@ -1,7 +1,5 @@
 """Reading through what nobody reads: what is damage, and what is none."""
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import Iterator

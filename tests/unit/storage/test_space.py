@@ -1,7 +1,5 @@
 """When a disk counts as full, and that the log asks for room before it writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

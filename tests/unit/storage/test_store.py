@@ -1,7 +1,5 @@
 """The store: order of operations on the disk, and what recovery gives back."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotChunk, SnapshotMeta

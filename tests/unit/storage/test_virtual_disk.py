@@ -1,7 +1,5 @@
 """What the virtual disk loses, and what it never loses."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

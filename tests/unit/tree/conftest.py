@@ -1,7 +1,5 @@
 """A client of the tree without any network, and a recorder of events."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol import zookeeper_client as wire

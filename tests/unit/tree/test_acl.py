@@ -1,7 +1,5 @@
 """ACLs: who may do what, and which lists are no ACLs."""
 
-from __future__ import annotations
-
 import pytest
 
 import quorate.tree.access.acl as acl_module

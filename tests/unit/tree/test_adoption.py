@@ -1,7 +1,5 @@
 """Adopted sessions, and the write that claims their znodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core import requests

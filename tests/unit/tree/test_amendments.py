@@ -1,7 +1,5 @@
 """Pins and the end of a spread, on bare trees and with the real mover."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol import zookeeper_client as wire

@@ -1,7 +1,5 @@
 """create, create2 and delete: results, counters, errors and their order (ZK-1)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol import zookeeper_client as wire

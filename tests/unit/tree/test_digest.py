@@ -1,7 +1,5 @@
 """The digest: equal for equal trees, different for any difference, cheap to keep up."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol import zookeeper_client as wire

@@ -1,7 +1,5 @@
 """Frames that no correct client sends: an answer, never an exception, never a big allocation."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """Two-phase commit in the tree of one group, and conditions that survive a delete."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.client.core.recipes import calls

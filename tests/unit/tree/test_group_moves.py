@@ -1,7 +1,5 @@
 """Moves on bare trees, with the real mover: what is carried, hidden, refused and swept."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

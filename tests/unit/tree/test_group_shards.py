@@ -1,7 +1,5 @@
 """Which group answers for a path, and how hand-overs change that."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

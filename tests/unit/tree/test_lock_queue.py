@@ -1,7 +1,5 @@
 """A node's verdicts on contenders, compared with what a listing would tell them."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Moves in groups of more than one node: what only one node knows must decide nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """multi: all or nothing, one zxid, later parts see earlier ones (ZK-1, ZK-9)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol import zookeeper_client as wire

@@ -1,7 +1,5 @@
 """Exactly once: a command sent again is done once, and answered as the first time (RA-7)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

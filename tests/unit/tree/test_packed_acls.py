@@ -1,7 +1,5 @@
 """A znode with an ACL is packed like an open one, and is protected in each of its forms."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

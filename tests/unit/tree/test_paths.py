@@ -1,7 +1,5 @@
 """Looking up what stands above a path."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Quotas: what is counted, what is refused, and that the counts follow the tree everywhere."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol import zookeeper_client as wire

@@ -1,7 +1,5 @@
 """A cached ``getData`` reply is the reply that would have been encoded."""
 
-from __future__ import annotations
-
 import random
 
 from quorate.protocol import zookeeper_client as wire

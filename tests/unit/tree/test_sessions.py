@@ -1,7 +1,5 @@
 """Sessions: owners, passwords, expiry, ephemerals (ZK-6), and what takes a zxid."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.protocol import zookeeper_client as wire

@@ -1,7 +1,5 @@
 """Snapshots are exact, survive concurrent writes, and damage is never taken for state (ZK-10)."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The forms of znodes show nowhere: a tree with pages behaves as one that is a plain dict."""
 
-from __future__ import annotations
-
 import random
 import sys
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Cuts, marks and views in the tree."""
 
-from __future__ import annotations
-
 from struct import pack
 
 import pytest

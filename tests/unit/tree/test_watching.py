@@ -1,7 +1,5 @@
 """Which events a change fires, and when (ZK-4, ZK-7)."""
 
-from __future__ import annotations
-
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
 from quorate.tree.access.acl import OPEN_ACL

@@ -8,8 +8,6 @@ a worker also sees the changes from before its start, and completes what another
 Invariant: under an enabled policy, a secret that is due but cannot be replaced admits nobody.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final

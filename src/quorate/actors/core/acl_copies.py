@@ -5,8 +5,6 @@ also has the *marks* of earlier writers. They say nothing of readers, and any ca
 so an ACL that only has such a mark loses permissions and gains none. Other ACLs stay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from hashlib import blake2b

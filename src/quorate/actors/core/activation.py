@@ -6,8 +6,6 @@ Invariants:
     * an answer without a save is a read, and needs the lease of the partition's lock
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

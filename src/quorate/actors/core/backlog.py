@@ -1,7 +1,5 @@
 """The calls, messages and reminders that wait for one actor. Joined calls have their own queue."""
 
-from __future__ import annotations
-
 from collections import deque
 from hashlib import blake2b
 from itertools import islice

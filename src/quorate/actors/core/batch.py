@@ -6,8 +6,6 @@ sent, the deletion of those consumed, the receipts of idempotency keys, and the 
 actors that have joined.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Invariant: a partition is served only after the creation of its lock has given a
 covers a suspend which no clock has counted, because the locks are lost in it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.client.core import requests

@@ -1,7 +1,5 @@
 """The interface through which the core runs users' classes; ``instance.py`` implements it."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from quorate.actors.core.method_run import Done, MethodRun, Outcome

@@ -13,8 +13,6 @@ one by one, but may overlap. A crash then counts one *strike* against each, and 
 that had just begun. A job with two strikes runs alone, for a bounded time: it may await another.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from functools import partial

@@ -6,8 +6,6 @@ An edge lasts until its target ends, and a job that has ended has no edges. So a
 deadlock, although its edges were read at different times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Runs the methods of one actor's object, and puts the effects of commands into its record."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

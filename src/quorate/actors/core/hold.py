@@ -6,8 +6,6 @@ Invariants:
       the log, so the next holder sees whether the write happened
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """A unit of work for an actor: a call, a message or an occurrence of a reminder."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

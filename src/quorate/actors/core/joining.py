@@ -9,8 +9,6 @@ Most are found at once by edge chasing (Chandy, Misra and Haas, 1983): an actor 
 tells it which actors wait in turn. An actor whose queue stands still searches for the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

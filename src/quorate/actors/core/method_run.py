@@ -4,8 +4,6 @@ An awaited call joins the run's transaction: the callee returns what to write or
 first actor commits it all. If a callee's effect may be only partly known, the transaction fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from hashlib import blake2b

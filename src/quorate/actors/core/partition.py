@@ -1,7 +1,5 @@
 """One partition in one worker: admits calls, activates actors, and hands the partition over."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

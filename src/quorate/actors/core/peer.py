@@ -1,7 +1,5 @@
 """A worker's connection with one caller."""
 
-from __future__ import annotations
-
 import hmac
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Bounds a worker's activations, across its partitions, by their number and their idle time."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from itertools import islice, takewhile
 

@@ -6,8 +6,6 @@ Invariants:
     * it returns only when the state that it has seen is stored
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """An actor's record in memory, with what has changed since it was saved."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Admits a worker's class under its name, and stores its description in the class's znode."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from quorate.client.core import requests

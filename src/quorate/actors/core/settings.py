@@ -1,7 +1,5 @@
 """The settings of a worker."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ transaction from running again. What makes it correct is its commit, which check
 record that it has read; so the actor may drop a lock whose transaction it has lost sight of.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.actors.core.hold import Hold

@@ -6,8 +6,6 @@ Invariants:
       of such a call is still refused
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.actors.core.hold import Hold

@@ -9,8 +9,6 @@ delayed message enters that list when it is due, so it holds up no other before.
 finds overdue goes before the messages that were stored after its date.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable, Container
 from heapq import heapify, heappop, heappush

@@ -4,8 +4,6 @@ Every worker computes the same assignment of partitions from the list of members
 the load: what keeps two activations of an actor from both saving is the lock of their partition.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial

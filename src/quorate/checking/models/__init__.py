@@ -4,8 +4,6 @@ Each module holds one family of models; ``model_named`` finds one by name.
 A model specifies correct behaviour independently of any implementation.
 """
 
-from __future__ import annotations
-
 from quorate.checking.models.catalogue import MODEL_NAMES, model_named
 
 __all__ = ["MODEL_NAMES", "model_named"]

@@ -4,8 +4,6 @@ A model derives from ``BaseModel``, lists its functions, and writes ``step``. Va
 as Python compares them, so 1, 1.0 and True are the same value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable
 from typing import Any, ClassVar

@@ -4,8 +4,6 @@ Some take a parameter after a colon: ``semaphore:3`` has three permits, ``cas-re
 ``multi-register:0`` begin with 0 where the plain names begin with nothing.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

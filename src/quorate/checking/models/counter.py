@@ -4,8 +4,6 @@ It catches what registers cannot show: an addition that was applied twice, or lo
 Each key is a counter of its own; sums have no bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any
 

@@ -12,8 +12,6 @@ the largest bound is freed, which leaves the most possibilities: the model errs 
 with unknown outcome, when a client can no longer be sure that it holds the lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@
 Porcupine and the MIT course use, where a key that was never put is the empty string.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any
 

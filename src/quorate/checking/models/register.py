@@ -4,8 +4,6 @@ These match Knossos' register and cas-register, and Porcupine's etcd model. A ca
 False found a different value and changed nothing; any other result means that it took effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, ClassVar
 

@@ -4,8 +4,6 @@ The state is a tuple of the items. Each step copies it, so both models suit sequ
 thousand items.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any
 

@@ -4,8 +4,6 @@ A transaction is atomic: all of its reads and writes take effect at one instant,
 takes effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, Final
 

@@ -11,8 +11,6 @@ changes nothing. Versions start at 0 and count the sets; an expected version of 
 any. Sequential and ephemeral nodes are not modelled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads the arguments of ``quorate access`` as people type them."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import sys

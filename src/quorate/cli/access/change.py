@@ -3,8 +3,6 @@
 Messages go to standard error, so that a new password is alone on standard output.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable

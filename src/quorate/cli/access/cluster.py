@@ -6,8 +6,6 @@ reach, if it is still the one that was read, so a revocation need not wait for a
 Invariant: a command succeeds only if every group has its change. No later one can lose it then.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Invariant: an edit changes nothing the second time, so a command may start again at any point.
 """
 
-from __future__ import annotations
-
 from quorate.errors import Refused
 from quorate.protocol.access import PASSWORDS_MAX, UNLIMITED, Allowance, Grant, Policy, SessionRow
 from quorate.protocol.access_changes import describe_identity

@@ -1,7 +1,5 @@
 """The subcommands of ``quorate access``, with their help and their notes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

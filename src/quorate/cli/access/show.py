@@ -1,7 +1,5 @@
 """The output of ``quorate access show``."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

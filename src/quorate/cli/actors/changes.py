@@ -3,8 +3,6 @@
 Invariant: a record is written only under its partition's lock, so no worker keeps an older copy.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """``quorate worker --check``: its output and exit code. Memory does not grow with the problems."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

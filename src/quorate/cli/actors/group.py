@@ -1,7 +1,5 @@
 """The subcommands of ``quorate actors``, and their tables."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -3,8 +3,6 @@
 ``CREATOR_ACL`` would also grant the subject of the client's certificate, which others may share.
 """
 
-from __future__ import annotations
-
 import posixpath
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 It only reads, and holds the names in one folder and the data of ``_AT_ONCE`` znodes at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """``quorate worker``: a process that runs actors, from its options to its exit code."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import ipaddress

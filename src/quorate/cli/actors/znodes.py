@@ -1,7 +1,5 @@
 """Reads the znodes of actors. Those of others are skipped, and garbled data is shown as such."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """``quorate certs``: generate TLS certificates for development."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -10,8 +10,6 @@ Not for production: the authority's key is stored beside what it signs. Needs th
 Invariant: a key is never readable by others, not even while it is being written.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import os
 from collections.abc import Mapping, Sequence

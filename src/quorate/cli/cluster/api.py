@@ -3,8 +3,6 @@
 Any node forwards requests to the leader, so one reachable node is enough.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ Each requests one change and waits for it. The cluster completes an accepted cha
 Ctrl-C and ``--no-wait`` only end the waiting.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable

@@ -12,8 +12,6 @@ All of it goes through the admin API of any node (``node/admin/cluster.py``).
 Exit codes: 0 done; 1 refused, aborted, or no quorum; 2 usage error; 3 outcome unknown.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

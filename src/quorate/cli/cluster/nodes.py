@@ -4,8 +4,6 @@ Differing settings and other clusters. A leader of an older release does not kno
 of its followers' warnings, so these are taken from the pages too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

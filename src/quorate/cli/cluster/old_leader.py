@@ -4,8 +4,6 @@ It only catches a mistake. Silence proves nothing: the old cluster may run behin
 its peer ports may need a certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Progress of a membership change: a bar on a terminal, plain lines elsewhere."""
 
-from __future__ import annotations
-
 from time import monotonic, sleep
 from typing import Any, TypeAlias
 

@@ -4,8 +4,6 @@ Disaster recovery after the permanent loss of a majority. It only reads the surv
 and writes a new one for a member of a new, smaller cluster.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

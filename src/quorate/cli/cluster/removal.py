@@ -1,7 +1,5 @@
 """Which members ``quorate cluster remove`` means, when they are named by peer address. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from quorate.cli.cluster.api import Refused

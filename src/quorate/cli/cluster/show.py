@@ -1,7 +1,5 @@
 """``quorate cluster status`` and ``members``: the cluster as its leader sees it."""
 
-from __future__ import annotations
-
 from time import monotonic, sleep
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``quorate cluster transfer``: transfer leadership without an election timeout."""
 
-from __future__ import annotations
-
 import click
 
 from quorate.cli.cluster.api import Cluster, admin_option

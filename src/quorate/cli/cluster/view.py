@@ -1,7 +1,5 @@
 """The leader's view of the cluster, built for display from ``GET /cluster``. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, field
 from typing import Any
 

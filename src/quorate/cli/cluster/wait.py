@@ -1,7 +1,5 @@
 """``quorate cluster wait``: wait for a healthy cluster, for rolling restarts."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from time import monotonic, sleep

@@ -5,8 +5,6 @@ whether the request may have been sent. With an SSL context, the peer's certific
 or the requested host.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import socket

@@ -1,7 +1,5 @@
 """Connection options of the commands that act as clients: servers and auth."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import click

@@ -3,8 +3,6 @@
 Cells are never truncated or wrapped, so that ``grep`` finds them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Output that is redrawn in place on a terminal: status lines, progress bars and live tables."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Status messages shared by ``quorate status`` and ``quorate cluster``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

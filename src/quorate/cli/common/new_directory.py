@@ -1,7 +1,5 @@
 """Options of commands that make a data directory for a member of a new cluster."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from pathlib import Path

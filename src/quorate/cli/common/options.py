@@ -1,7 +1,5 @@
 """What several commands share: options, their parsing, and the forms of output and errors."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

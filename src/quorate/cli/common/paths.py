@@ -1,7 +1,5 @@
 """Expands ``~`` in options that take paths: a shell leaves it in ``--dir=~/x`` and in variables."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """Progress of long work: a bar on a terminal, and elsewhere a line now and then."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

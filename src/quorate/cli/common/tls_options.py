@@ -1,7 +1,5 @@
 """The ``--tls-*`` options of commands, and the SSL context built from them."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ ZooKeeper servers on one machine go on if the AdminServer's port is taken; a nod
 need not show the others' client ports, so the only port known to be free is the election port.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address
 from typing import Final

@@ -7,8 +7,6 @@ Invariants:
     * notes and warnings never show the value of a dropped property, which may be a password
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

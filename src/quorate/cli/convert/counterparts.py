@@ -4,8 +4,6 @@ docs/reference/moving-from-zookeeper.md shows this table, and a test compares th
 written without the prefix ``zookeeper.`` of system properties.
 """
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """``quorate convert``: finds a ZooKeeper server's files and prints their ``Conversion``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads Java properties files, the format of ``zoo.cfg``."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The ``server.N`` lines of a zoo.cfg, and the address that the other servers have for this one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """What ``quorate groups`` does with machines: show them, drain one, and add or remove a group."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@
 works while any group is down. Shards and open transactions need a session.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

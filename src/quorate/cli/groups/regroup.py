@@ -1,7 +1,5 @@
 """The commands of ``quorate groups`` that move data, and that change the groups."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

@@ -6,8 +6,6 @@ Invariants:
     * an actor keeps the answers and receipts that it has now, or a repeated call would run twice
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

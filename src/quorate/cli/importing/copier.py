@@ -16,8 +16,6 @@ Invariants:
     * an ACL is postponed only if it lets everybody read, and only on a znode that is new or open
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field

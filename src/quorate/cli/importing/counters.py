@@ -6,8 +6,6 @@ child is created, so children are created and deleted, up to ``STEPS_MAX``.
 Invariant: ``raise_counter`` returns only after it has read the number back.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

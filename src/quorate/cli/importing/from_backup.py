@@ -1,7 +1,5 @@
 """``quorate import --from-backup``: reads the file, runs the writer, and prints the results."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from contextlib import suppress

@@ -4,8 +4,6 @@ With ``--from``:
 check that the target is empty -> watch -> copy all -> follow -> (Ctrl-C) compare until equal
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

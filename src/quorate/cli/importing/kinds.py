@@ -5,8 +5,6 @@ Invariants:
     * no request changes anything
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

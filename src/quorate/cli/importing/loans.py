@@ -8,8 +8,6 @@ Anybody can write them, so they never make an ACL fit for the backup's data.
 Invariant: a loan lets nobody read but those whom the backup's ACL lets, and the importer's login.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 

@@ -1,7 +1,5 @@
 """The requests that read and write the exact state of an object, for a client without a chroot."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """What an import could not copy as what it is, and what the user can do about it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final

@@ -6,8 +6,6 @@ Invariants:
     * a transaction across groups is there whole if the file has its home, and else is named
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache

@@ -4,8 +4,6 @@ A Stat shows a counter modulo 2**31. A name may end in a time or an id as well a
 number, so it is believed only if the Stat confirms it: the counter must be shortly past it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

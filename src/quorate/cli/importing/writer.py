@@ -8,8 +8,6 @@ Invariants:
     * the backup's data is never under an ACL with more readers than it had, but for a loan
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

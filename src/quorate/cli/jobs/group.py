@@ -1,7 +1,5 @@
 """``quorate jobs``: shows the health of periodic jobs, and operates one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

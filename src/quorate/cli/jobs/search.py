@@ -3,8 +3,6 @@
 The search opens small directories first, so that one large directory hides nothing beside it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from heapq import heappop, heappush

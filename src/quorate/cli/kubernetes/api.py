@@ -1,7 +1,5 @@
 """Requests to the Kubernetes API, with the service account of the pod that this runs in."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

@@ -1,7 +1,5 @@
 """``quorate cluster control``: once a second, look at pods and members, and take the next step."""
 
-from __future__ import annotations
-
 import base64
 import os
 import secrets

@@ -8,8 +8,6 @@ Invariants:
     * a pod is scaled away only if it holds no replica, and is not about to get one
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from quorate.cli.cluster.view import Page, describe

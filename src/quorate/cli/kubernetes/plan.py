@@ -10,8 +10,6 @@ Invariants:
     * members that are not pods of this StatefulSet are never removed
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass

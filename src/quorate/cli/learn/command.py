@@ -3,8 +3,6 @@
 Exit codes: 0 done; 1 the run contradicts the lesson, which is a bug; 2 usage error.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 import webbrowser

@@ -1,7 +1,5 @@
 """Paragraphs and tables that fit the terminal, and the table of a cluster's nodes."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import textwrap

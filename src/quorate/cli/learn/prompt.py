@@ -1,7 +1,5 @@
 """``quorate learn play``: the playground at a prompt, or with commands from a pipe."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import suppress

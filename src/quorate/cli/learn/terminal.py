@@ -1,7 +1,5 @@
 """Lessons as text: a story with the nodes and logs at each step, an experiment with its figures."""
 
-from __future__ import annotations
-
 import click
 
 from quorate.cli.learn.layout import NodeTable, columns, legend, show_rows, show_text

@@ -8,8 +8,6 @@ A group of its own for the command would need no bystander, but would take the t
 rest of a pipeline, and would not help under systemd.
 """
 
-from __future__ import annotations
-
 import select
 import signal
 

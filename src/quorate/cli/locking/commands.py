@@ -1,7 +1,5 @@
 """``quorate lock`` and ``quorate lead``: their options, and the checks before any waiting."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -5,8 +5,6 @@ repeated and malformed entries. It also ignores SIGPIPE and SIGXFSZ without reco
 them, so the command gets the default for these two.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -4,8 +4,6 @@ Invariant: when ``Job.run`` ends, however it ends, no process of the command is 
 those that it was asked to leave running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

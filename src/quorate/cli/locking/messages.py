@@ -1,7 +1,5 @@
 """What the wrapper, the watchdog and the bystander tell each other: a kind and three numbers."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

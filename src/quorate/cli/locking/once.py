@@ -3,8 +3,6 @@
 ``periods.py`` decides.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from typing import Final

@@ -12,8 +12,6 @@ Invariant: a period is claimed once, before its command starts, whatever becomes
 A period that had opened when the cluster was restored counts as claimed: the old cluster knew.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.protocol import job_record

@@ -1,7 +1,5 @@
 """Linux processes: a shared clock, the tree of descendants, and signals to them."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

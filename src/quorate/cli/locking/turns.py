@@ -3,8 +3,6 @@
 An election is a lock that is requested again when it is lost, so the two share all else.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -16,8 +16,6 @@ subreaper, so neither ``setsid`` nor a double fork hides one. The one exception 
 what a command leaves behind when it exits by itself.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

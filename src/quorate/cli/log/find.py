@@ -1,7 +1,5 @@
 """``quorate log find``: who deleted or changed a subtree, and when."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import Any

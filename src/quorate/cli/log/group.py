@@ -3,8 +3,6 @@
 Exit codes: 0 good; 1 damaged but repairable from other nodes; 2 unusable, or usage error.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

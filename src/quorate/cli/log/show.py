@@ -1,7 +1,5 @@
 """Output of ``quorate log``: tables and JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

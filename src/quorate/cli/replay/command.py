@@ -1,7 +1,5 @@
 """``quorate replay``: options, progress and the report."""
 
-from __future__ import annotations
-
 import re
 from bdb import BdbQuit
 from dataclasses import asdict, replace

@@ -7,8 +7,6 @@ that the receiver's clock is behind; its later steps are moved by the difference
 Invariant: the page has a bounded number of turns, the latest ones.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field

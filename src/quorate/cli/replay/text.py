@@ -3,8 +3,6 @@
 Invariant: without ``shows_data``, the text has no bytes or strings that came from clients or peers.
 """
 
-from __future__ import annotations
-
 import traceback
 from datetime import UTC, datetime
 from pathlib import Path

@@ -3,8 +3,6 @@
 The checks are in ``node/checks/start_check.py``; this module formats them as a table or JSON.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The options are generated from the table of settings, so that flag, variable, fi
 can never disagree.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -3,8 +3,6 @@
 The syntax is that of ZooKeeper's CLI, plus ``user:NAME:PASSWORD``, which computes a ``digest`` id.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

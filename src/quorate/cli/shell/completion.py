@@ -1,7 +1,5 @@
 """Tab completion of commands, options and znode paths. The caller supplies the child lookup."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from posixpath import join

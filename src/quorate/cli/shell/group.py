@@ -7,8 +7,6 @@
 Exit codes: 0 done; 1 refused or unreachable, nothing happened; 2 usage error; 3 outcome unknown.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 ``shlex`` does the same in quadratic time: many seconds for a megabyte of data.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, TextIO

@@ -1,7 +1,5 @@
 """Replicated objects in the shell, which has no classes: values are written and shown as JSON."""
 
-from __future__ import annotations
-
 import ast
 import base64
 import json

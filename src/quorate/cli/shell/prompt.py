@@ -4,8 +4,6 @@ Python's ``readline`` edits the line, completes it and keeps a history; where Py
 without it the prompt still works. Lines with passwords are not kept.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Read-only shell commands."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import click

@@ -4,8 +4,6 @@ Output is text and tables, or with ``--json`` one object per answer. Data is wri
 and escaped on a terminal.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import sys

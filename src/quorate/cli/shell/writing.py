@@ -1,7 +1,5 @@
 """Shell commands that change znodes or credentials."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """``quorate simulate compare``: the engines side by side (``lab/lessons/engine_costs.py``)."""
 
-from __future__ import annotations
-
 import click
 
 from quorate.cli.common.columns import print_table

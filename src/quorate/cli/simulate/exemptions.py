@@ -1,7 +1,5 @@
 """The part of a campaign's report that says what its seeds have let pass."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

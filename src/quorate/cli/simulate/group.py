@@ -10,8 +10,6 @@
 Exit codes: 0 no violation; 1 a violation; 2 usage error or invalid file.
 """
 
-from __future__ import annotations
-
 import click
 
 from quorate.cli.common.options import InOrder

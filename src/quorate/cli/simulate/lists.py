@@ -1,7 +1,5 @@
 """``quorate simulate properties`` and ``faults``: list the checked properties and the faults."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from importlib import import_module

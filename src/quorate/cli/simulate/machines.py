@@ -1,7 +1,5 @@
 """``quorate simulate machines``: seeds of machines and their coordinator."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import click

@@ -1,7 +1,5 @@
 """``quorate simulate mutants``: mutation testing of the safety rules (``lab/mutants/``)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

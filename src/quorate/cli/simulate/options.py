@@ -1,7 +1,5 @@
 """Options that determine a run, shared by the subcommands that generate scenarios from seeds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

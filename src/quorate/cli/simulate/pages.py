@@ -1,7 +1,5 @@
 """``--html`` and ``--shiviz``, and the page beside the scenario file of a violation."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import NamedTuple

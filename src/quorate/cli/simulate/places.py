@@ -1,7 +1,5 @@
 """``--on``: where the seeds of a campaign run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

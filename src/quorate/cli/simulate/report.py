@@ -4,8 +4,6 @@ The reproduction line is a shell command followed by a comment with the version,
 digest. Running the command prints the same line again.
 """
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The results of ``quorate simulate run``: counted, written to the journal, and reported."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Generator, Iterable

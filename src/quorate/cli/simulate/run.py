@@ -1,7 +1,5 @@
 """``quorate simulate run``: try seeds, one or thousands, on all cores or on other machines."""
 
-from __future__ import annotations
-
 import signal
 import traceback
 from contextlib import ExitStack, closing, nullcontext, suppress

@@ -1,7 +1,5 @@
 """``quorate simulate replay`` and ``shrink``: rerun or minimise a scenario file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``quorate simulate situations``, and the report of those that a campaign has reached."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Turns the signals that end a campaign into an exception, so that it can still report."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """The backup of all groups: an uncompressed ZIP archive of ``groups.json`` and a backup of each."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ Invariants:
       however runs overlap
 """
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

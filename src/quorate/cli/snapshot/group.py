@@ -6,8 +6,6 @@ restore      a member's data directory from a file  restore.py
 rewind       an earlier state, from the log         rewind.py, past.py
 """
 
-from __future__ import annotations
-
 import click
 
 from quorate.cli.snapshot import restore, rewind, save, status

@@ -1,7 +1,5 @@
 """What ``snapshot rewind`` and ``log find`` read: a node's directory, and perhaps a backup."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

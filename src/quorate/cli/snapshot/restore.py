@@ -1,7 +1,5 @@
 """``quorate snapshot restore``: a data directory of a new cluster, from a backup."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from hashlib import sha256
 from itertools import chain

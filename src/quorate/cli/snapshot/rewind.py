@@ -1,7 +1,5 @@
 """``quorate snapshot rewind``: a backup as of a date or an index, from an older one and the log."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

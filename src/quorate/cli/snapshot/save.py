@@ -4,8 +4,6 @@ Tries the nodes in turn (``sources.py``): asks for a fresh snapshot, waits for i
 into a new file (``files.py``).
 """
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``quorate snapshot save`` for groups: a node of each, at one cut (``tree/groups/backup.py``)."""
 
-from __future__ import annotations
-
 import json
 import math
 import secrets

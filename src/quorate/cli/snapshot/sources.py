@@ -6,8 +6,6 @@ from outside (Raft dissertation §6.4): it takes the commit index of an establis
 checks that a majority of the voters still follows that leader.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ The file is read to its end and its tree is built, as a restored node would, so 
 accepts can be restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path

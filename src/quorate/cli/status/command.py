@@ -4,8 +4,6 @@ Sends the four-letter word ``mntr`` to client ports, because those are the addre
 know. ``summary.py`` interprets the answers.
 """
 
-from __future__ import annotations
-
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict

@@ -5,8 +5,6 @@ are counted here only under a leader without a verdict: an older release, which 
 followers' full disks, or ZooKeeper (``zk_learners``, ``zk_synced_followers``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -4,8 +4,6 @@ Starts the nodes, polls their admin pages, and reports changes. Dead nodes are n
 so that users can observe a failure.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

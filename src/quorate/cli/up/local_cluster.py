@@ -14,8 +14,6 @@ Invariant: no node outlives this process. Each node's standard input is a pipe w
 this process holds; when it dies, even by kill -9, the nodes read end-of-file and stop.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

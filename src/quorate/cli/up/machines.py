@@ -6,8 +6,6 @@
 A machine and its nodes form a process group, so one ``kill`` ends them together, like a power loss.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

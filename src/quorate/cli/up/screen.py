@@ -1,7 +1,5 @@
 """The output of ``quorate up``: a line per event, and on a terminal a live table below them."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Inspects this process's classes and modules for ``client/core/actors/identity.py``."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import sys

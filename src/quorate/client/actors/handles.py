@@ -1,7 +1,5 @@
 """Proxies for calling actors, from either client or from within another actor's method."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Gives the pure code of actors its clocks, timers, requests and connections, from a driver."""
 
-from __future__ import annotations
-
 import logging
 import socket
 from collections.abc import Callable

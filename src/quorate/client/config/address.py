@@ -1,7 +1,5 @@
 """Parsing and validation of host lists, znode paths, numbers and credentials."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable

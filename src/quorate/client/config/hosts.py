@@ -4,8 +4,6 @@ No error repeats a part of a text that may be a password. ``urllib.parse.urlspli
 it refuses several IPv6 addresses, and its errors quote the text.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The login of a URL with ``password_file``."""
 
-from __future__ import annotations
-
 import codecs
 from typing import BinaryIO, Final
 

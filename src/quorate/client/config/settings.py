@@ -5,8 +5,6 @@ hosts are given, so credentials that are meant for one cluster do not go to anot
 take the names, the default and the parsers from here.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 See docs/operations/dns.md.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

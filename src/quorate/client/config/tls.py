@@ -1,7 +1,5 @@
 """SSL contexts from the files that options, variables or a URL name, and why TLS has failed."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Callable, Iterable, Iterator

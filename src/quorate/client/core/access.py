@@ -1,7 +1,5 @@
 """The requests about the access policy (``protocol/access.py``)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

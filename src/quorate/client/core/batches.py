@@ -1,7 +1,5 @@
 """Decodes the pages of a feed into batches, and gives cursors their text."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The requests of a snapshot (``protocol/cuts.py``), and the cut of a single cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 

@@ -8,8 +8,6 @@ Invariants:
     * every added part precedes the caller's parts, and so compares with the state before them
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from quorate.client.core import requests

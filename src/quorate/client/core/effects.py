@@ -4,8 +4,6 @@ These values are the interface between the pure core and the driver that does it
 performs ``Effects`` in field order, so a watch event precedes any reply that shows the change.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Any, NamedTuple
 

@@ -6,8 +6,6 @@ Invariants:
     * nothing is asked while batches are unread, so they are at most a page and a window
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Any, Final
 

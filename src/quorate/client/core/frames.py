@@ -5,8 +5,6 @@ Frames are returned with their prefix. A reply that spans many chunks is assembl
 Invariant: a length is checked before buffering, and at most one frame plus one chunk is buffered.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

@@ -5,8 +5,6 @@ delay. Later rounds use exponential backoff with jitter, so that clients do not 
 once. The caller supplies the random number generator; the driver resolves names at every attempt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol
 

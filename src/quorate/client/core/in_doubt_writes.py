@@ -9,8 +9,6 @@ both believe that they had won.
 ``Traffic.resolve_in_doubt`` reads the Stats. All other requests wait, which preserves their order.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.client.core.requests import Clue, Request

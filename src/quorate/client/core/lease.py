@@ -35,8 +35,6 @@ Invariant: after ``look(now_ms)``, the service cannot end the session by ``now_m
 before ``until_ms``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final

@@ -3,8 +3,6 @@
 Invariant: a hold that outlasts the lease is lost before any later reply can renew the lease.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -7,8 +7,6 @@ Invariant: refused logins make the client give its session up about a timeout af
 Every attempt renews the session, and would otherwise keep a removed user's locks for ever.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.client.errors import CertificateRefused

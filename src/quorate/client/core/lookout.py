@@ -3,8 +3,6 @@
 Reading the cluster's date takes a write, so one job reads it for all that wait for an occurrence.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

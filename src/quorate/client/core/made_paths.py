@@ -6,8 +6,6 @@ recipe's path is persistent, and the client that made it removes it: when it has
 for a while, and when it closes. The paths of a client that dies stay, as kazoo's always do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

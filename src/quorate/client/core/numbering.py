@@ -13,8 +13,6 @@ Invariants: a write keeps its number while it may be resent; numbers increase in
 client acknowledges only replies that have arrived.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 from typing import Any, Final

@@ -7,8 +7,6 @@ Invariant: a watch that has not fired exists on the service, once its read was a
 service may have lost it, it fires with ``MISSED``. It may also fire without a change.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Protocol
 
 from quorate.client.core.requests import Multi, Request, Submit, internal, remove_watch

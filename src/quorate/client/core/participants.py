@@ -9,8 +9,6 @@ they are; those that are answered ``Moved`` are sent again, and it notices only 
 Invariant: a wake-up is never lost: one that comes during a request ends the next sleep at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any

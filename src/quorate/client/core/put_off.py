@@ -16,8 +16,6 @@ Invariants:
 See docs/reference/exactly-once.md#order.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

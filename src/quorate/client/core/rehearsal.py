@@ -12,8 +12,6 @@ Invariants:
     * any event but its grant, or that of its own release, ends the shortcut, so none is missed
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 from quorate.client.core.recipes.contender import Changes, ContenderCore

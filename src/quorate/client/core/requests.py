@@ -10,8 +10,6 @@ Arguments that users' programs pass unchecked are typed ``object``: compiled cod
 Invariant: a request's body never changes once it is sent, so it can be resent byte for byte.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import partial

@@ -5,8 +5,6 @@ the same node, presents the new password first, and the real session logs in aga
 succeeds. A wrong password in the file therefore disturbs no call and no lock.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.client.core.effects import Effects

@@ -7,8 +7,6 @@ The password is never sent. The mechanism authenticates but does not protect the
 TLS. The caller does the I/O and supplies the nonce.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

@@ -13,8 +13,6 @@ Invariants:
     * closing ends the session only when the work under its holds has ended, or a lease later
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import count

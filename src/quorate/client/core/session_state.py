@@ -5,8 +5,6 @@ session under this type, so they can read these facts but cannot reach each othe
 class, unlike a member object, adds no attribute lookup to the request path.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from quorate.client.core.frames import Frames

@@ -13,8 +13,6 @@ Invariants:
     * catching up leaves a lease no longer than the core would have counted itself
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.client.core.one_shot_watches import parents_of_deleted

@@ -5,8 +5,6 @@ Invariants:
     * at most half of the heap is discarded entries, and these refer to no key
 """
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from typing import Any
 

@@ -18,8 +18,6 @@ Invariants:
     * at most ``outstanding_max`` requests are in flight; only callers bound the queue
 """
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 from collections.abc import Iterator

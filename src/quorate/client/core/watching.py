@@ -13,8 +13,6 @@ Invariants:
       each reconnect before any reply that shows newer state
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from functools import partial

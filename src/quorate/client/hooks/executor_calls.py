@@ -27,8 +27,6 @@ Rejected alternatives:
       4.17 runs even after a cancellation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import weakref

@@ -5,8 +5,6 @@ for the GIL first runs on to its next call or loop. That may be the ``__exit__``
 which then releases nothing.
 """
 
-from __future__ import annotations
-
 import dis
 import sys
 import time

@@ -1,7 +1,5 @@
 """The threads in which jobs run: how one is stopped at its time limit, and what gevent changes."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -28,8 +28,6 @@ block is only counted; the remaining blocks end together when there are as many 
 blocks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

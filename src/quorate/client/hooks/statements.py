@@ -22,8 +22,6 @@ This relies on details of CPython:
 Invariant: the actions run only when no code inside the statement can run any more.
 """
 
-from __future__ import annotations
-
 import inspect
 import operator
 import sys

@@ -6,8 +6,6 @@ term, the reason and what to write instead.
 See docs/reference/schedules.md.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple

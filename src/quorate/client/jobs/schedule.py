@@ -4,8 +4,6 @@ Pure: dates, in milliseconds since 1970, are arguments. It stands outside ``core
 ``datetime`` and the rules of time zones. Every call takes bounded time, however long the span.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ event loop runs it. So a lambda, a partial or a decorator may hide a coroutine f
 client needs no thread for work that is visibly an ``async def`` (``worker.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

@@ -1,7 +1,5 @@
 """What a job does differently in the asyncio client: where coroutines run, and how it waits."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """A reusable barrier for a fixed number of parties."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.client.config.address import Duration, from_timedelta

@@ -1,7 +1,5 @@
 """The ``async with`` blocks of a lock: each releases its own hold, and reports its loss."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, TypeVar
 

@@ -3,8 +3,6 @@
 Reads of one client never go back in time, even across nodes, so neither do the values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Self
 

@@ -1,7 +1,5 @@
 """``Hold``: the handle of an acquired lock, semaphore permit or leadership."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """``PARENT_ACL``. The protocol has no inheritance, so the client copies the parent's list."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING

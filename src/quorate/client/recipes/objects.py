@@ -1,7 +1,5 @@
 """Handles of replicated objects (docs/guides/objects.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar, cast

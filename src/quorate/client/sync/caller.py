@@ -1,7 +1,5 @@
 """The blocking client's counterpart of ``client/caller.py``: a caller is a thread, not a task."""
 
-from __future__ import annotations
-
 import inspect
 import threading
 

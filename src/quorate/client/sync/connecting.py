@@ -1,7 +1,5 @@
 """``connect_sync``: makes a blocking client from its arguments."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from functools import partial

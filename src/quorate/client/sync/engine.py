@@ -9,8 +9,6 @@ Invariant: a participant or an inbox never passes from one opening to the next. 
 is closed or inherited, so it sends nothing and refuses to wait.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -3,8 +3,6 @@
 The workers of multiprocessing and Celery end without ``atexit``, but each has a hook of its own.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/feed.py: change that one.
 """``Feed``: the changes of a subtree with their values, in order and without a gap."""
 
-from __future__ import annotations
-
 import weakref
 from typing import Self
 

@@ -36,8 +36,6 @@ Rejected alternatives:
 Invariant: a request is completed either by its caller or by the core, never by both.
 """
 
-from __future__ import annotations
-
 import select
 from collections.abc import Callable, Iterator
 from types import BuiltinFunctionType

@@ -4,8 +4,6 @@ TLS runs on buffers in memory. On a socket, OpenSSL reports a reset as the end o
 the lease depends on the difference (``SessionCore.closed``).
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

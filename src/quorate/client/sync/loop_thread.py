@@ -7,8 +7,6 @@ A signal handler runs between any two instructions of the main thread, and may u
 callers never hold a lock that the handler or the loop needs, as ``concurrent.futures`` would.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -14,8 +14,6 @@ Invariant: every call ends. A caller registers before it checks ``is_over``, and
 flag before it fails the registered calls.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import ssl

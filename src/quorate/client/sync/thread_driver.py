@@ -8,8 +8,6 @@ each group's connection is a lane, and all are lent and taken back together (``g
 Invariant: the router, the cores and the links do not change while a socket is lent.
 """
 
-from __future__ import annotations
-
 import select
 import ssl
 import sys

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/watch.py: change that one.
 """Iterators over watch events and over connection states."""
 
-from __future__ import annotations
-
 import weakref
 from typing import Self
 

@@ -19,8 +19,6 @@ Invariants:
     * once ``Steps.stop`` has returned a step, no system call and no code of OpenSSL runs for it
 """
 
-from __future__ import annotations
-
 import io
 import ssl
 import sys

@@ -14,8 +14,6 @@ then it names the receiver in ``Effects.silent_peers``, and its driver discards 
 with a witness does not (``sending.py``).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.consensus.engine import NO_LEADER, Arriving, WasBusy

@@ -17,8 +17,6 @@ Invariants:
     * the bound on the log in memory is untouched: what is kept is on disk
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.consensus.progress import DISK, REPLICATE, SNAPSHOT, Progress

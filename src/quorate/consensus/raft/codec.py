@@ -16,8 +16,6 @@ Invariants:
       more than the input's size, and never returns a message whose entries have falling epochs
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any, Final

@@ -9,8 +9,6 @@ Invariants:
     * a configuration is kept for every index that is still in the log, and for its base
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from quorate.consensus.configuration import Configuration

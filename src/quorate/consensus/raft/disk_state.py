@@ -7,8 +7,6 @@ unconfirmed steps, so that a late confirmation never covers removed entries.
 Invariant: ``durable_index <= submitted_index``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from quorate.consensus.entry import SnapshotChunk

@@ -20,8 +20,6 @@ of a planned change must, because the cut may have held the entry that made them
 The doubt ends when the node is elected, or holds a leader's log as after a repair (``repair.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from quorate.consensus.quorum import VoteResult

@@ -19,8 +19,6 @@ Invariants:
     * votes are kept per voter and per term: a duplicate reply counts once
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER, NO_MARK
 from quorate.consensus.member_change import new_voters
 from quorate.consensus.quorum import VoteResult

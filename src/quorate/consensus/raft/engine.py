@@ -16,8 +16,6 @@ Rejected: one class per role (a node's term, log and vote outlive its roles, so 
 would be passed around), and messages that mutate state outside ``step``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

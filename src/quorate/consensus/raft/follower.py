@@ -15,8 +15,6 @@ Invariants:
     * the election timer is reset only by the leader of the current term
 """
 
-from __future__ import annotations
-
 from quorate.consensus.entry import Entry
 from quorate.consensus.raft import space
 from quorate.consensus.raft.messages import (

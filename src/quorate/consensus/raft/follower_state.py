@@ -1,7 +1,5 @@
 """What a node knows as a follower or a candidate. ``state.py`` says how long each part lasts."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 

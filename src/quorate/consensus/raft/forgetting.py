@@ -26,8 +26,6 @@ follows nobody until a leader has heard from *every* other voter in its own term
 The leader asks, because the member may have forgotten who the voters are.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from quorate.consensus.engine import NO_MARK, Denial, Mark, Marks

@@ -5,8 +5,6 @@ The study engines configure a ``TableInspector``. Nothing in an engine depends o
 Invariant: inspecting an engine does not change it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 

@@ -11,8 +11,6 @@ production does not pay for them (its own assertions stay on).
 The checks never modify an engine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

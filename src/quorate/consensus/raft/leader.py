@@ -9,8 +9,6 @@ Invariants:
       transfer
 """
 
-from __future__ import annotations
-
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, SNAPSHOT, Progress
 from quorate.consensus.raft import log_paging, membership, sending, snapshots, transfer

@@ -5,8 +5,6 @@ change of membership from the configuration in its log; only the requesters' tok
 progress are lost.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Hashable
 from dataclasses import dataclass, field

@@ -15,8 +15,6 @@ voted only after all earlier promises had expired or their leader had given up i
 snapshot covers the beginning of the term, there is no proof, and the node waits.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.log import Log
 from quorate.consensus.raft.configurations import Configurations, configuration_at
 

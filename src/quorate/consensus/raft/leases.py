@@ -24,8 +24,6 @@ sending it.
 Roles, messages and quorums are handled elsewhere. Times are milliseconds on one node's clock.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -14,8 +14,6 @@ Invariants:
     * a chunk is sent only to a member that waits for exactly this one
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorate.consensus.engine import LogRead, ReadLog

@@ -23,8 +23,6 @@ Invariants:
     * progress exists exactly for the members other than us, and for those who are leaving
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from quorate.consensus import member_change

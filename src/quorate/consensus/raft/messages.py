@@ -8,8 +8,6 @@ The classes are mutable only because frozen dataclasses are three times slower t
 is never modified. Frequent messages have explicit constructors, which mypyc compiles.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TypeAlias
 

@@ -23,8 +23,6 @@ Invariants:
     * the number of waiting reads is bounded
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from quorate.consensus.engine import NO_LEADER

@@ -25,8 +25,6 @@ The leader must reset the node's match index, or it would never resend the lost 
 files are handled by ``storage/repair.py``.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Damage
 from quorate.consensus.raft import forgetting, sending

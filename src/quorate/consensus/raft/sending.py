@@ -10,8 +10,6 @@ Cost sketch: one proposal = one Append per member, one acknowledgement each, one
 (none if the next proposal is already there to carry it, or after ``DeferCommits``).
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER, DeferCommits, LogRead
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress

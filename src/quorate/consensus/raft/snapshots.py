@@ -18,8 +18,6 @@ Invariants:
     * chunks of two snapshots are never mixed, even at the same index
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import ReadSnapshot, SnapshotRead, SnapshotSaved
 from quorate.consensus.entry import WITHHELD_BODY, SnapshotChunk, SnapshotMeta
 from quorate.consensus.progress import SNAPSHOT, Progress

@@ -15,8 +15,6 @@ Invariants:
     * nothing here is needed for safety: a full follower is one whose messages get lost
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import Progress

@@ -17,8 +17,6 @@ gave before it was restarted with other settings (``leases.py``). The wait then 
 promise, even if the election timeout is far longer than ``start_wait_ms``.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.raft import forgetting, timers
 from quorate.consensus.raft.follower_state import StartWait
 from quorate.consensus.raft.messages import Heartbeat, RaftMessage, Reminder

@@ -15,8 +15,6 @@ Invariants (all of them checked by ``invariants.py`` after every step of every t
     * the configuration in force is the latest in the log, committed or not (dissertation §4.1)
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from quorate.consensus.configuration import Configuration

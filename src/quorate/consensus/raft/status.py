@@ -4,8 +4,6 @@ They serve status pages, metrics and tests. Reading them changes nothing, and no
 engine depends on them.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import EngineStatistics, MembershipStatistics, PeerStatistics
 from quorate.consensus.progress import REPLICATE
 from quorate.consensus.raft.leader_state import LeaderState

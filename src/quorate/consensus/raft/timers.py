@@ -4,8 +4,6 @@ A closed connection starts a campaign within milliseconds, and a lost round is r
 random backoff that doubles. Only leases depend on time for safety.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.raft import catch_up, log_paging
 from quorate.consensus.raft.state import NEWER_EPOCH, RaftState, Role

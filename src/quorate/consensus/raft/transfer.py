@@ -16,8 +16,6 @@ Invariants:
     * a failed transfer is not retried automatically for several timeouts
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.progress import PROBE, REPLICATE, Progress
 from quorate.consensus.raft import space

@@ -9,8 +9,6 @@ Invariants:
     * refusing a vote changes nothing, granting a pre-vote changes neither term nor vote
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.raft import doubt, forgetting, membership, timers
 from quorate.consensus.raft.messages import VoteReply, VoteRequest

@@ -7,8 +7,6 @@ A batch ends early after a violation, so that the caller hears of it at once, an
 over. The caller submits the other seeds again.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import os

@@ -3,8 +3,6 @@
 ``executors.py`` runs the same job elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable
 from contextlib import closing
 from typing import Any, NamedTuple, TypeAlias

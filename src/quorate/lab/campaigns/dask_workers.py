@@ -1,7 +1,5 @@
 """The workers of a Dask scheduler, for ``--on dask://HOST:PORT``. It needs the extra ``dask``."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Collection

@@ -5,8 +5,6 @@ Invariants:
     * the batches that are submitted and not finished are bounded, in number and in size
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable

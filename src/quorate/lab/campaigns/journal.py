@@ -9,8 +9,6 @@ Invariants:
     * a violation is on the disk before ``add`` returns
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

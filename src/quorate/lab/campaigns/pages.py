@@ -4,8 +4,6 @@ Recording costs time, so callers record a failure by running its scenario again.
 (``outsiders.py``) belong to another history: they appear in the list of steps and get no lane.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
 from functools import partial

@@ -14,8 +14,6 @@ Invariants:
     * no process outlives the caller: it ends at once, or on Windows after its call
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json

@@ -17,8 +17,6 @@ Invariants:
     * shrinking is deterministic and tries at most ``runs_max`` scenarios, none twice
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import fields, replace

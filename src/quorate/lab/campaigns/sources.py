@@ -3,8 +3,6 @@
 A journal and a remote worker are of use only if their code is the caller's.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib.util
 import json

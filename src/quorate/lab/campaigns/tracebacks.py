@@ -1,7 +1,5 @@
 """Shortens a traceback to the lines that tell a user where their code raised."""
 
-from __future__ import annotations
-
 import sysconfig
 import traceback
 from pathlib import Path

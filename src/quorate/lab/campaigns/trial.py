@@ -5,8 +5,6 @@ The shrinker, the mutants, the command line and the pytest plugin all use it.
 Invariant: a Failure holds the scenario that reproduces it.
 """
 
-from __future__ import annotations
-
 import _thread
 import signal
 import threading

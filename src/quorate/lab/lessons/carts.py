@@ -3,8 +3,6 @@
 The shopper numbers its clicks from 1. Each adds one of an item, removes one, or pays.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """All lessons, in the order in which to take them."""
 
-from __future__ import annotations
-
 from difflib import get_close_matches
 
 from quorate.errors import UsageError

@@ -7,8 +7,6 @@ messages, without framing and without batches that followers forward.
 Invariant: the same seed gives the same figures on any machine.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """An experiment: a measurement of the real code that ends in one picture and its conclusion."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from html import escape
 from typing import NamedTuple, TypeAlias

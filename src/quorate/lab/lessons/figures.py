@@ -4,8 +4,6 @@ They need no plotting library. Colour is never the only signal: every mark also 
 there is little room, a figure wraps its labels or takes another shape; it cuts nothing off.
 """
 
-from __future__ import annotations
-
 import math
 import textwrap
 from collections.abc import Sequence

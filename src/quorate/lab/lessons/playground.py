@@ -18,8 +18,6 @@ Invariants:
     * it imports nothing that Pyodide lacks
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections.abc import Iterator

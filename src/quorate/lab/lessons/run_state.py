@@ -4,8 +4,6 @@ The conditions of a story and its tables in the terminal both come from here, so
 the run page, which reads the same lines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any

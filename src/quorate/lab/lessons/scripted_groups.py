@@ -4,8 +4,6 @@ Node 3 of group 2 is 203. The script also chooses what a client draws: the home 
 always group 1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@ election timeouts that the engines draw, so no outcome depends on the seed. As i
 notice failures only by timeouts: they are told nothing about connections and do not retry early.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial

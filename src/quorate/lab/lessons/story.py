@@ -6,8 +6,6 @@ step's condition holds.
 Invariant: a step is told only at a moment when its condition holds; otherwise the story fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from copy import deepcopy

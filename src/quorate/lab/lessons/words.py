@@ -1,7 +1,5 @@
 """A node's state in the words of its engine's paper: Raft, Paxos Made Simple, ZAB."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, NamedTuple
 

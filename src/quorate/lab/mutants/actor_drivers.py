@@ -1,7 +1,5 @@
 """Mutants of what connects the core of actors to asyncio: the handles, the host and the worker."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

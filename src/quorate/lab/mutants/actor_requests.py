@@ -1,7 +1,5 @@
 """Mutants of actors: idempotency keys, delayed messages and named reminders."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec.structs import replace

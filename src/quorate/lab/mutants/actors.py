@@ -3,8 +3,6 @@
 They need only the faults of clients, which the workload injects by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Mutants of caches: when a copy is kept and served, and what a write waits for."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.client.core import requests

@@ -1,7 +1,5 @@
 """A mutant of the CALM analysis. No workload runs the analysis, so it is not in the catalogue."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.lab.mutants.mutant import Group

@@ -7,8 +7,6 @@ mutant of each kind needed.
 Invariant: what is found does not depend on the number of jobs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, nullcontext
 from dataclasses import dataclass, field

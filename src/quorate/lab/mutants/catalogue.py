@@ -5,8 +5,6 @@ them: check-quorum, leader stickiness, not adopting a pre-vote's term, and no pr
 leadership transfer.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from quorate.errors import SettingsError

@@ -1,7 +1,5 @@
 """Mutants of commitment and delivery: when an entry is committed and when it is applied."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

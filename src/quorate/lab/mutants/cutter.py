@@ -3,8 +3,6 @@
 That a cut covers all groups of its map has a scripted test instead.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.client.core.groups import cutter

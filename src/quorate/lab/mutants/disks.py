@@ -1,7 +1,5 @@
 """Mutants of storage: durability, full disks, recovery and repair."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Mutants of elections: granting, counting and persisting votes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

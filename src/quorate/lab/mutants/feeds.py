@@ -1,7 +1,5 @@
 """Mutants of feeds: the edges of the ring, what a reader may see, loads, and the client's part."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.client.core.feed import FeedCore

@@ -1,7 +1,5 @@
 """Mutants of what follows a shard that moves (docs/internals/groups-protocol.md)."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.client.core.groups.claims import Claims

@@ -3,8 +3,6 @@
 The rules are those of docs/internals/groups-protocol.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, Final
 

@@ -9,8 +9,6 @@ test, an exception): the run reports that as a property too.
 Invariant: equal arguments give an equal result, in any process.
 """
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from typing import NamedTuple, TypeAlias
 

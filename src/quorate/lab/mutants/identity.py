@@ -1,7 +1,5 @@
 """Mutants that mistake one node, directory or cluster for another."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

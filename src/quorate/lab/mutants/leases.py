@@ -3,8 +3,6 @@
 Their runs answer reads by leases, with clocks that drift within the bound.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.consensus.entry import Recovered

@@ -1,7 +1,5 @@
 """Mutants that amplify overload."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.consensus.progress import PROBE

@@ -1,7 +1,5 @@
 """Mutants of the grant: the node's queue of a lock, its events, and what a contender believes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.client.core.recipes.contender import ContenderCore

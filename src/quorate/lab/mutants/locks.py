@@ -8,8 +8,6 @@ asyncio client are in ``tests/simulation/client/test_hold_rules.py``, and those 
 coincidence in ``tests/support/lock_mutants.py``.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of log replication: what a follower appends, truncates and acknowledges."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

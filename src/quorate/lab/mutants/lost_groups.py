@@ -3,8 +3,6 @@
 See docs/internals/groups-protocol.md#losses.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.client.core.groups import reconciling as coordinator

@@ -1,7 +1,5 @@
 """Mutants of the requests that add and remove members."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.cluster import join_admission, membership_requests

@@ -1,7 +1,5 @@
 """Mutants of membership changes: joint quorums and the order of steps."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.consensus import member_change

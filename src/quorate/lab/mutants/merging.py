@@ -1,7 +1,5 @@
 """Mutants of merging values: numbered deltas, the relay, thresholds and the seal."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.client.core.merging.replica import ReplicaCore

@@ -1,7 +1,5 @@
 """Mutants of moves (docs/internals/groups-protocol.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, Final
 

@@ -12,8 +12,6 @@ Invariants:
     * a patch makes no choice of its own: a mutant's run is as repeatable as any other
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial, wraps

@@ -5,8 +5,6 @@ the checks at registration do not depend on faults; unit tests cover them. Mutan
 coincidence are in ``tests/support/object_mutants.py``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from zlib import crc32

@@ -3,8 +3,6 @@
 Their runs have clients that send commands again after every broken connection.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.lab.mutants.mutant import Group

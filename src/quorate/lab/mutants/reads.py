@@ -1,7 +1,5 @@
 """Mutants of linearizable reads: when a leader may believe that it still leads."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Mutants of the code between a program and the client's core: the driver and the recipes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

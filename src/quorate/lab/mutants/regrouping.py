@@ -1,7 +1,5 @@
 """Mutants of adding and removing groups (docs/internals/groups-protocol.md)."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.lab.mutants.mutant import Group

@@ -1,7 +1,5 @@
 """Mutants of replication: each batch is applied once, in order, identically, and answered."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.consensus.entry import Entry

@@ -3,8 +3,6 @@
 The rules that no seed reaches have their mutants in ``tests/simulation/client/test_restores.py``.
 """
 
-from __future__ import annotations
-
 from quorate.client.core.jobs.agenda import Agenda
 from quorate.lab.mutants.mutant import Group
 from quorate.service.restore_gap import RestoreGap

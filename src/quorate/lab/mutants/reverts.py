@@ -1,7 +1,5 @@
 """Mutants that trust a node whose volume was reverted."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

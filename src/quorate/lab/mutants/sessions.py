@@ -7,8 +7,6 @@ attaches the client, so the node has by then applied all that the client saw; re
 only spares the client the wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any

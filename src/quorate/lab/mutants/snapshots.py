@@ -1,7 +1,5 @@
 """Mutants of snapshots: their contents, their index and the log they replace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Mutants of what a node does before it serves: founding, ``--id auto`` and backfill."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

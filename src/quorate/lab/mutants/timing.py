@@ -4,8 +4,6 @@ Random runs break such ties by themselves, so it is not in the catalogue. ``quor
 split-vote`` shows it.
 """
 
-from __future__ import annotations
-
 from quorate.consensus.raft.state import RaftState
 from quorate.lab.mutants.mutant import Group
 

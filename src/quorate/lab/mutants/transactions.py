@@ -1,7 +1,5 @@
 """Mutants of ``Client.transact`` and ``Client.snapshot``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

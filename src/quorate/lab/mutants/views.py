@@ -1,7 +1,5 @@
 """Mutants of the nodes' part in snapshots (docs/internals/groups-protocol.md#snapshots)."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.client.core.groups import cutter

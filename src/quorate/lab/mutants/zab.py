@@ -3,8 +3,6 @@
 The rules that it shares with Raft (``consensus/raft/``) have their mutants in the other groups.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.consensus.engine import Message

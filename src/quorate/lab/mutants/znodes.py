@@ -1,7 +1,5 @@
 """Mutants of the operations on znodes, and of their way into the log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.lab.mutants.mutant import Group

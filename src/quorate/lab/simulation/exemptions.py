@@ -8,8 +8,6 @@ for.
 Invariant: counting changes nothing in a run, its digest included.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextvars import ContextVar
 from enum import Enum

@@ -6,8 +6,6 @@ not numbered.
 Invariant: an observer draws, schedules and changes nothing, so an observed run has the same digest.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

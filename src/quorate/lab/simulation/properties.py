@@ -16,8 +16,6 @@ A violation also names nodes and entries as data, for the run page: the method's
 Invariant: the catalogue is complete: a checker can only raise through a declared property.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from enum import Enum
 from functools import wraps

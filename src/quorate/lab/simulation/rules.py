@@ -1,7 +1,5 @@
 """Runs the peers of a rule program under deliveries that a seed chooses."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

@@ -8,8 +8,6 @@ Invariants: the same scenario gives the same Outcome, digest included, in any pr
 way out other than an Outcome is a Violation, which carries the property that was broken.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections import deque
 from collections.abc import Callable

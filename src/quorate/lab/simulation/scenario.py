@@ -23,8 +23,6 @@ Invariants: writing and reading back gives an equal scenario; equal scenarios ru
 bit, in any process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, NamedTuple

@@ -7,8 +7,6 @@ ignored an event, or the name of a workload's counter that is not zero.
 Invariant: leaving a sign changes nothing in a run, its digest included.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 It is an observer, so tracing does not change the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
 from functools import partial

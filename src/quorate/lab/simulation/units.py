@@ -3,8 +3,6 @@
 Exact: what is written reads back as the same integer, so a scenario replays bit for bit.
 """
 
-from __future__ import annotations
-
 import re
 
 _UNITS_US = {"d": 86_400_000_000, "h": 3_600_000_000, "s": 1_000_000, "ms": 1_000, "us": 1}

@@ -13,8 +13,6 @@ Invariants:
     * neither the hash seed nor the process changes anything
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Reading a call evaluates only literals, and makes values of the standard types t
 and of the class's own types. The method's annotations convert what is written more plainly.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

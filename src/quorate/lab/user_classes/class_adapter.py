@@ -3,8 +3,6 @@
 Calls run through the same ``Instance`` as on a node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial

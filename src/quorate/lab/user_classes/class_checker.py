@@ -3,8 +3,6 @@
 A call that has failed has changed nothing, so it is run again under a tracer to find its line.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator, Mapping

@@ -4,8 +4,6 @@ A cause is named only on evidence: the line was seen to read a clock, the differ
 time zone, a variable differs. The text of the line adds the name of the call.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

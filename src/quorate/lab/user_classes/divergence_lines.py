@@ -4,8 +4,6 @@ Each process records its variables before every line of user code. A line is a s
 differs after it that did not before, or if the processes continue at different lines.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Each type has only a few values, so that calls meet: ``take('a')`` tests little 
 call has put ``'a'``. Hypothesis is imported only if the user has done so.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque

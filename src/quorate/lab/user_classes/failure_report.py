@@ -3,8 +3,6 @@
 Invariant: a report has at most ``LINES_MAX`` lines; the files hold the rest.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from pathlib import Path

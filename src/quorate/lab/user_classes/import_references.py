@@ -4,8 +4,6 @@ A reference is JSON: names in source files, and plain values. It contains no cod
 reads the same files. Lambdas and classes inside a test function are found by their position.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import importlib.util

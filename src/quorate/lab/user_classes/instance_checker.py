@@ -7,8 +7,6 @@ show.
 Invariant: the checker draws and schedules nothing, so it does not change a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import astuple

@@ -4,8 +4,6 @@ A state machine that keeps state in a global would otherwise fail in a scenario 
 earlier one ran. Each run gets a fork, and a new interpreter confirms the result of shrinking.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 import time

@@ -1,7 +1,5 @@
 """Makes a ``MachineTest`` of what a user names: a state machine, a replicated class or a path."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from pathlib import Path

@@ -6,8 +6,6 @@ what the request names and answers in a fork, so no request sees what an earlier
 Invariant: it ends when its input ends, and a fork ends with the socket of its request.
 """
 
-from __future__ import annotations
-
 import ctypes
 import datetime as dt
 import gc

@@ -10,8 +10,6 @@ Invariants:
     * at most ``INTERPRETERS`` run at a time, and none outlives this process
 """
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

@@ -7,8 +7,6 @@ What clients can do, as scenario files write it:
 A command is written as text when it is plain text of single words, otherwise in hexadecimal.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The order of sets and the addresses of objects are left out. Fields only explain
 never cause one: a correct state machine may keep caches and statistics that differ between nodes.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import deque

@@ -1,7 +1,5 @@
 """Inspects a user's code: its source, and what it keeps outside its instances."""
 
-from __future__ import annotations
-
 import ast
 import dis
 import inspect

@@ -7,8 +7,6 @@ Invariant: the user's ``apply`` sees exactly the bytes that ``commands`` drew; t
 goes in front of them on the wire is taken off before.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain

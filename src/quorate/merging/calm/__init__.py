@@ -3,8 +3,6 @@
 Invariant: code that the analysis does not understand is a point of order.
 """
 
-from __future__ import annotations
-
 from quorate.errors import InvalidClass
 from quorate.merging.calm.classes import analyse_class
 from quorate.merging.calm.flow import Report

@@ -4,8 +4,6 @@ A value is fixed (no delivery changes it), rising (false, and later perhaps true
 state. Only the uses that this file lists are monotone; any other needs a fixed value.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

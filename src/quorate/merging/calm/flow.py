@@ -1,7 +1,5 @@
 """The result of the analysis: a graph with Bud's four labels, and its points of order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the points of order of a rule program, from the operators and parameters of its rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from quorate.merging.calm.flow import Point, Report, reached, report

@@ -1,7 +1,5 @@
 """Finds what a function uses besides its arguments, constants, and functions that do the same."""
 
-from __future__ import annotations
-
 import ast
 import dis
 import inspect

@@ -9,8 +9,6 @@ Invariant: a page that is not classified here is treated as a change, the most c
 See docs/reference/security.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -6,8 +6,6 @@ Only names, counts and the notes of locks are read, so no key, argument or secre
 Invariant: the work per request is bounded; ``truncated`` says that something may be left out.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from itertools import islice
 from typing import Any

@@ -11,8 +11,6 @@ Responses are JSON objects with a message in ``words``. Status codes (``cluster/
 cannot send cross-origin without a preflight.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from quorate.errors import RemoteProtocolError

@@ -3,8 +3,6 @@
 Probes must see that the process is alive (``/live``) but not ready for clients (``/ready``).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any

@@ -4,8 +4,6 @@ The commands, ``envi``, the live page and systemd's status line share them. The 
 of an older release, which lacks keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import Any

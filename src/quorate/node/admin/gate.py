@@ -1,7 +1,5 @@
 """Gives the access rule (``access.py``) its inputs: the settings, and who is on a connection."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

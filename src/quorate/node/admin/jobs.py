@@ -7,8 +7,6 @@ vanish with their processes.
 Invariant: the work per request is bounded; ``truncated`` says that something may be left out.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.node.admin.locks import contended_paths

@@ -4,8 +4,6 @@ The page is static. Its content security policy allows only its own script, so t
 cannot run. It is built on first use, to keep start-up fast.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from base64 import b64encode

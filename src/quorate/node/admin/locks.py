@@ -6,8 +6,6 @@ queue count as its holders. An election is an exclusive lock whose holder leads.
 Invariant: the work per request is bounded; ``truncated`` says that something was left out.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import chain, islice
 from typing import Any

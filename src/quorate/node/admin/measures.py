@@ -7,8 +7,6 @@ costs a few comparisons.
 Invariant: a histogram is cumulative, never overflows and has a fixed size.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ After adding a metric, run ``python tools/metrics_page.py`` to regenerate docs/r
 and consider a panel or an alert in ``deploy/``.
 """
 
-from __future__ import annotations
-
 import platform
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ A new connection is never refused. If there are too many, the oldest ones of the
 most are closed, once they have had a moment to send their request.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 CONNECTIONS_MAX = 64

@@ -1,7 +1,5 @@
 """Resource usage of this process: CPU, memory, file descriptors and disk space."""
 
-from __future__ import annotations
-
 import os
 import resource
 import time

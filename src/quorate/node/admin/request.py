@@ -1,7 +1,5 @@
 """What an admin page receives and returns."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It opens small directories first, so that one large directory hides nothing beside it.
 """
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 from itertools import islice
 

@@ -15,8 +15,6 @@ KiB of body, ten seconds to send it. h11 is imported on first use, to keep start
 Invariant: no page is called before the access rule (``access.py``) has admitted the request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

@@ -5,8 +5,6 @@ are named ``quorate_*``. Monitoring agents poll this every few seconds, so its c
 with the number of clients.
 """
 
-from __future__ import annotations
-
 import getpass
 import os
 import platform

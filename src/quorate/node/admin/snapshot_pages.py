@@ -12,8 +12,6 @@
 ``access.py`` decides who may ask.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

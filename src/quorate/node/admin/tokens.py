@@ -8,8 +8,6 @@ One token a line, with a name for the audit log if wanted. Commands send the fir
 Invariant: no message repeats a token, and the time of a comparison says nothing about one.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

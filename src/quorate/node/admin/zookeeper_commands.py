@@ -10,8 +10,6 @@ The values are those of the four-letter words (``protocol/four_letter.py``), and
 theirs do: then ``cut_after`` says after how many entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias

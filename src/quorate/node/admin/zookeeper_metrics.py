@@ -7,8 +7,6 @@ Times are in milliseconds and counters need not end in ``_total``, so this refor
 instead of using ``Metric``.
 """
 
-from __future__ import annotations
-
 from quorate.node.admin.measures import Measures
 from quorate.protocol.four_letter import View, monitor
 

@@ -1,7 +1,5 @@
 """Registers the ZooKeeper-compatible endpoints with the admin server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

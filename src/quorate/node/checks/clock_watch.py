@@ -6,8 +6,6 @@ follower its own, so a skewed clock appears in two logs. Two thresholds prevent 
 Invariant: ``clock_wrong`` and ``clock_right`` alternate for each node.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.events import CLOCK_RIGHT, CLOCK_WRONG, DATE_CORRECTED, LEVEL_RAISED, Event

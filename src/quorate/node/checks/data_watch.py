@@ -3,8 +3,6 @@
 Pure: compares successive health reports. Invariant: the two events alternate.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.events import DATA_FULL, DATA_HAS_SPACE, Event

@@ -7,8 +7,6 @@ since the last notification.
 Invariant: the checks run on the loop, so a hung node never reports that it is alive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable

@@ -6,8 +6,6 @@ cluster.
 Invariant: within an epoch, ``member_lagging`` and ``member_caught_up`` alternate for each member.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.events import (

@@ -1,7 +1,5 @@
 """Logs what replicated classes do wrong. It has its own thread, since a call may never return."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from time import monotonic

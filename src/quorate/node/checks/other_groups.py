@@ -6,8 +6,6 @@ they have not heard of must wait to be added. Groups that do not answer in time,
 prove nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

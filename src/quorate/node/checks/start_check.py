@@ -4,8 +4,6 @@ The checks run in start-up order. They write nothing, take no lock and occupy no
 ports, so they are safe while the node runs.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -3,8 +3,6 @@
 Removing a large file takes as long as many commits, so the log's thread leaves it to this one.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -6,8 +6,6 @@ The check runs on the loop, once a second. The files are put back on the log's t
 Invariant: once a loss is noticed, no later write is acknowledged until every file is back.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from time import monotonic

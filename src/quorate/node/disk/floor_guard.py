@@ -1,7 +1,5 @@
 """Opens a restored directory to earlier releases, once they cannot miss or meet its zxid floor."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from quorate.errors import QuorateError

@@ -7,8 +7,6 @@ disk costs this node its leadership is up to the engine.
 Invariant: a slow write is logged once while it lasts and once when it ends.
 """
 
-from __future__ import annotations
-
 from time import monotonic
 
 from quorate.events import DISK_RECOVERED, DISK_SLOW, DISK_STALLED

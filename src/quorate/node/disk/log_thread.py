@@ -16,8 +16,6 @@ Invariants:
       could not write, so a second fsync would lie (Rebello et al., ATC 2020)
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

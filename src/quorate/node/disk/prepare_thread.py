@@ -6,8 +6,6 @@ else is written to that disk, such as a snapshot.
 Invariant: the log does not depend on this thread; without a prepared file it creates one itself.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 

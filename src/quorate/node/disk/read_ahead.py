@@ -9,8 +9,6 @@ Invariants:
     * closing the iterator stops the thread
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Iterator
 from queue import SimpleQueue

@@ -6,8 +6,6 @@ Invariants:
     * a pass that lacks descriptors or memory finds nothing; the next one reads everything again
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 

@@ -19,8 +19,6 @@ Invariants:
     * corruption found while reading stops neither the thread nor, by itself, the node
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -3,8 +3,6 @@
 Polled ten times a second. The policy is in ``storage/space.py`` and ``consensus/raft/space.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.errors import DiskFailed

@@ -5,8 +5,6 @@ container network). The node retries instead of exiting, and logs the address at
 a typo. Other errors, such as an address in use or a missing permission, are fatal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

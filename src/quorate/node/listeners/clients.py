@@ -12,8 +12,6 @@ Clients are untrusted, so:
 The connection limit stays below the open-file limit, to leave descriptors for the WAL and peers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

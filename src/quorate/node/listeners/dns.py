@@ -3,8 +3,6 @@
 Invariants: a socket gets one answer per round of the event loop; no query can stop the node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import Counter

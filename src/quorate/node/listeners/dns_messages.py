@@ -9,8 +9,6 @@ Invariants:
     * a reply over TCP is never truncated; if the records exceed it, it has a part that changes
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from struct import Struct

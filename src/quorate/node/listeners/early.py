@@ -4,8 +4,6 @@ Used before the store is open, while the node waits for other founders (``cluste
 for entries missing from a damaged log (``cluster/backfill.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

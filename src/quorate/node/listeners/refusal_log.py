@@ -1,7 +1,5 @@
 """Logs refused connections with exponential back-off, so that they cannot flood the log."""
 
-from __future__ import annotations
-
 from quorate.events import CONNECTION_REFUSED
 
 _KEYS_MAX = 256

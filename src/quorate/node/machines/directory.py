@@ -9,8 +9,6 @@
 Invariant: it is used by one process, and only under the name, address and secret it was made with.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import shutil

@@ -6,8 +6,6 @@
 A JSON line has the key ``machine``, and a node's also ``group``.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import re

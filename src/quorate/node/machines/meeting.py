@@ -3,8 +3,6 @@
 A request and its answer each carry a card, which counts only if it is signed with the secret.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

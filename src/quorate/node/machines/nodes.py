@@ -7,8 +7,6 @@ machine sends no SIGTERM, because a node that has had one from a terminal would 
 Each line in that pipe is the node's share of the memory (``node/owner.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

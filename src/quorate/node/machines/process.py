@@ -1,7 +1,5 @@
 """A machine's process: its listeners, its signals, and the loops that drive its agent."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

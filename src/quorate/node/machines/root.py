@@ -1,7 +1,5 @@
 """A client of the root group that runs the procedures of ``machines/rounds.py``."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator

@@ -8,8 +8,6 @@ A machine has one address, ``HOST:P``. All its ports follow from that:
 Invariant: the nodes' settings are checked before any node starts, so a mistake is one error.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ collected once the process has grown by half for another reason than the growth 
 pause is as long as the tree is large.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -4,8 +4,6 @@ It has one line for each, such as ``Python 3.15`` or ``attrs 24.1.0``. Without t
 takes the present ones for them.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from functools import lru_cache

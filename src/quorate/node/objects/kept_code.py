@@ -4,8 +4,6 @@ Invariant: a node runs only texts that were given to it or that come with quorat
 peer or a backup.
 """
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections.abc import Iterator, Sequence

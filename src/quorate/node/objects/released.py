@@ -7,8 +7,6 @@ keeps formatters and importers away, since each byte is part of a fingerprint.
 Invariant: a class is returned only if it has the fingerprint that was asked for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache

@@ -12,8 +12,6 @@ A frame begins with its length, u32. The kernel ends a runner at its limits of t
 no cooperation of the code that runs.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import gc
 import json

@@ -6,8 +6,6 @@ follows.
 Invariant: each work is answered by exactly one ``RunnerDone`` or ``RunnerEnded``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

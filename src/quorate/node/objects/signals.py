@@ -9,8 +9,6 @@ An idle node uses no CPU time and so gets no signal. Commands are never interrup
 give them the same outcome.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import signal
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ Invariants:
     * a text is used only if the texts and constants of its version give that file's name
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -8,8 +8,6 @@ handshake is mutual: it tests both certificates against both nodes' current auth
 Invariant: a check never closes a link.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -16,8 +16,6 @@ unread, or the engine gives it up as silent, the link and its buffer are dropped
 tolerates lost messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -15,8 +15,6 @@ Invariants:
     * a request connection (``requests.py``) never becomes a link and is unknown to the server
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import cast

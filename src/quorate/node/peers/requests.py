@@ -16,8 +16,6 @@ Only the status is polled, by machines, and a TLS handshake costs far more than 
 connection stays open for further requests, but only for seconds, since certificates can change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

@@ -11,8 +11,6 @@ Invariants:
     * sessions are never resumed, so every connection's certificates are verified
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from typing import Any, NamedTuple

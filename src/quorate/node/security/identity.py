@@ -11,8 +11,6 @@ If a node URI is present, host names are ignored. The common name is never used 
 Pure; TLS has already verified the signature and the validity period.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any

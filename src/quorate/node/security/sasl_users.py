@@ -16,8 +16,6 @@ counts as removed only when the file has stayed the same for a while: it may be 
 Invariant: passwords are hashed as they are read; no message repeats one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Size and permission checks for secret files, and detection of replaced files."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 from typing import NamedTuple

@@ -9,8 +9,6 @@ tested, and used for new connections only. Invalid files are logged once, and th
 stay in use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

@@ -8,8 +8,6 @@ Invariants:
     * giving a certificate enables mutual TLS between nodes by default
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ Invariant: if authentication is required, the node starts only if it offers a re
 See docs/reference/access.md.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -1,7 +1,5 @@
 """Settings of who may do what on the admin address (docs/operations/security.md)."""
 
-from __future__ import annotations
-
 import re
 
 from quorate.errors import SettingsError

@@ -1,7 +1,5 @@
 """Settings for the audit log (docs/reference/audit.md)."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The settings of ``--id auto``, with which a node's address stands for its id."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.cluster.seats import ANY_ID

@@ -6,8 +6,6 @@ different limits, and no limit can make replicas differ.
 Invariant: an enabled limit is at least 1, and one request of maximum size always fits.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 from typing import Any
 

@@ -5,8 +5,6 @@ behaviour on different nodes, or one node starts elections sooner. Per-machine l
 memory, disk) are not compared.
 """
 
-from __future__ import annotations
-
 from quorate.node.settings.node_settings import BY_KEY, NodeSettings, describe
 
 COMPARED = (

@@ -1,7 +1,5 @@
 """Settings of the name service (docs/operations/dns.md)."""
 
-from __future__ import annotations
-
 import re
 from importlib.util import find_spec
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Settings for the advertised client address, ``reconfig`` and read-only mode."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.cluster.addresses import parse_address

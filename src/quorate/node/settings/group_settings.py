@@ -3,8 +3,6 @@
 Invariant: no message repeats the secret.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

@@ -10,8 +10,6 @@ Invariants:
     * what depends on the data directory too (``bootstrap.py``) is not decided here
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

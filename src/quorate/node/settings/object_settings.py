@@ -1,7 +1,5 @@
 """Settings for replicated classes (docs/guides/objects.md)."""
 
-from __future__ import annotations
-
 import os
 import re
 from functools import partial

@@ -1,7 +1,5 @@
 """The definition of one setting: key, flag, environment variable, parser and help text."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

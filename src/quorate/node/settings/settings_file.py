@@ -1,7 +1,5 @@
 """Parses a TOML settings file and finds each key's line; ``sources.py`` validates the keys."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Mapping

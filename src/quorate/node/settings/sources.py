@@ -7,8 +7,6 @@ Quotes and line endings that an environment file left around a value are strippe
 booleans and lists are equivalent to their text form. In a path, ``~`` is the home directory.
 """
 
-from __future__ import annotations
-
 import difflib
 import os
 import re

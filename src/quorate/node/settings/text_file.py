@@ -3,8 +3,6 @@
 A byte-order mark and any line endings are accepted. UTF-16 and invalid bytes get specific errors.
 """
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 A duration or size without a unit is ambiguous and refused. Errors say what to write instead.
 """
 
-from __future__ import annotations
-
 import re
 
 from quorate.cluster.addresses import Address, parse_address

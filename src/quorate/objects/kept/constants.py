@@ -5,8 +5,6 @@ user's functions and classes that it reaches: the globals that they name, and th
 attributes and defaults. It ignores how a global was computed, so unrelated settings stay out.
 """
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import inspect

@@ -10,8 +10,6 @@ original. So the private name of a shipped module begins with its original name,
 and queries have exactly that name.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import importlib

@@ -5,8 +5,6 @@ they read. A statement that starts or uses a node or client of quorate is never 
 the application. After it, a statement counts only if it is the first to bind its name.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import copy

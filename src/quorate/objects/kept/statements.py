@@ -1,7 +1,5 @@
 """What a top-level statement binds, reads, calls and changes, as far as its text shows."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """A class at feature level 1: its fingerprints, and the codec of its state."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Set as AbstractSet

@@ -12,8 +12,6 @@ Invariants:
     * whatever user code returns or raises becomes an answer, except MemoryError, which is local
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from struct import Struct

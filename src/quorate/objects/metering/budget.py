@@ -1,7 +1,5 @@
 """The step budget of a call, and the hooks through which instrumented code is charged."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Hashable, Iterator
 from decimal import Decimal

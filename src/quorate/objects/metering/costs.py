@@ -3,8 +3,6 @@
 Step counts are replicated state: a change of any number here needs a new feature level.
 """
 
-from __future__ import annotations
-
 import re
 from collections import OrderedDict, deque
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """The undo journal: records the changes that a call makes, so they can be rolled back."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from contextlib import suppress
 from typing import Any, Final

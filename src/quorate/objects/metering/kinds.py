@@ -1,7 +1,5 @@
 """Classifies classes and functions by whether the meter can observe what they do."""
 
-from __future__ import annotations
-
 import abc
 import builtins
 import enum

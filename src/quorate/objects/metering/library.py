@@ -1,7 +1,5 @@
 """Metering rules for library functions that do not modify their arguments."""
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import copy

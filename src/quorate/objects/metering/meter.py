@@ -3,8 +3,6 @@
 Passing a mutable value to unknown code makes the call *opaque*: its journal may be incomplete.
 """
 
-from __future__ import annotations
-
 import enum
 import operator
 import typing

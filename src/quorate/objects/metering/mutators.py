@@ -5,8 +5,6 @@ subclass may override anything. An iterable of the user's may itself use the con
 taken item by item.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict, deque
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final

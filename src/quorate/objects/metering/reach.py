@@ -1,7 +1,5 @@
 """Finds the user's functions that a class can reach, and installs their instrumented code."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import functools

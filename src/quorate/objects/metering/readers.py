@@ -1,7 +1,5 @@
 """Metering rules for the built-in functions and operators, and for read-only methods."""
 
-from __future__ import annotations
-
 import functools
 import operator
 import sys

@@ -14,8 +14,6 @@ on values. ``HERE`` is a constant of the code object. Added variables begin with
 cannot clash with the user's. The input tree is never modified.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 from typing import Any, Final

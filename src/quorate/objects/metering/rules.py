@@ -4,8 +4,6 @@ A *rule* wraps a callable that is not instrumented. It takes the meter, the call
 arguments. It charges steps, wraps any callbacks for metering, and makes the call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Metering rules for the methods that modify lists, deques and bytearrays; see mutators.py."""
 
-from __future__ import annotations
-
 import bisect
 import heapq
 from collections import deque

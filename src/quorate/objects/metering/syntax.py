@@ -1,7 +1,5 @@
 """Small tools for reading and building syntax trees."""
 
-from __future__ import annotations
-
 import ast
 import operator
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Metering rules for creating and reading ``str``, ``bytes`` and ``bytearray``."""
 
-from __future__ import annotations
-
 import string
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final

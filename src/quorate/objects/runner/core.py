@@ -8,8 +8,6 @@ An object has one copy for commands, which is ahead of the log, and one for quer
 The node says when to load and drop them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

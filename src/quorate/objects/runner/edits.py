@@ -4,8 +4,6 @@ Invariant: applied to the state before the command, the change gives a state tha
 that is in doubt, there is no change, and the caller sends a base.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import chain, compress, count, islice

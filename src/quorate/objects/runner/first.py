@@ -6,8 +6,6 @@ Whenever the state is saved, it first passes through that release's codec, which
 converts each value to its annotated type and runs ``__post_init__``.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from quorate.objects.level1.classes import UNLIMITED_STEPS, Level1Class

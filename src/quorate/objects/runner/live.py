@@ -5,8 +5,6 @@ Invariants:
     * a change refers only to a base that this object has saved itself, and to the changes since
 """
 
-from __future__ import annotations
-
 from traceback import walk_tb
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 

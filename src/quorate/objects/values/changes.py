@@ -17,8 +17,6 @@ Invariant: a value keeps its number until the next base, also after it has left 
 of the user's may bring it back.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

@@ -5,8 +5,6 @@ saved state must behave the same. So an immutable instance is stored with a *lab
 that same object. A state that shares any other such value is copied before the next call.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Iterable

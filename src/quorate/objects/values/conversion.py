@@ -1,7 +1,5 @@
 """Migrates a state saved by other code to the current classes; never drops data silently."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable
 from contextlib import suppress

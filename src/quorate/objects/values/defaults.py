@@ -1,7 +1,5 @@
 """Fills in defaults for the attributes that a stored or client-supplied state lacks."""
 
-from __future__ import annotations
-
 import copy
 import inspect
 from collections.abc import Container

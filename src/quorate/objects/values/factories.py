@@ -1,7 +1,5 @@
 """Encodes the factories of defaultdicts: a type by name, a function by the value it returns."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import contextlib

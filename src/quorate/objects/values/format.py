@@ -21,8 +21,6 @@ Invariant: removing or reordering values never makes a base longer, except by th
 beyond ``NARROW_FORMS``. The tracker relies on it.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict, defaultdict, deque
 from typing import Any, Final
 

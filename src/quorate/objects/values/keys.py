@@ -1,7 +1,5 @@
 """Sorts set members deterministically, and detects dict keys whose hashes can change."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 from enum import Enum

@@ -1,7 +1,5 @@
 """The package's entry points: ``Layout`` for objects' states, ``Packer`` for single values."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Encodes immutable standard-library values as scalars, identically in every Python version."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal

@@ -9,8 +9,6 @@ An *era* numbers one meaning of the stored values, such as prices in euros or in
 ``upgrade`` from running twice on an object, and older code from misreading upgraded data.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import defaultdict
 from hashlib import blake2b

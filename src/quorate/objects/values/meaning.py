@@ -5,8 +5,6 @@ on the type of a whole number or the last zeros of a ``Decimal``. What equals it
 out, so a new field changes nothing.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from decimal import Decimal

@@ -4,8 +4,6 @@ A model is written as its fields and pydantic's three slots, as every release ha
 Loading runs no validator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final

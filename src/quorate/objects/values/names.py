@@ -9,8 +9,6 @@ A class is written with its name and a *stamp*, which earlier releases ignore:
 Invariant: a class of another module is chosen only if no other class can be meant.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Collection, Iterable

@@ -3,8 +3,6 @@
 The format is in ``plain_encoder.py``. Mismatched values pass through, for ``save`` to refuse.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections import Counter, OrderedDict, defaultdict, deque

@@ -12,8 +12,6 @@ tell what a value was, a map says so:
 A map cannot be a key, so there it is an array of ``"__map__"``, keys and values.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from datetime import date, datetime, time, timedelta, timezone

@@ -1,7 +1,5 @@
 """Decodes the format that ``writer.py`` encodes. The input may be untrusted."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence

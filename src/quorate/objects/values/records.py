@@ -1,7 +1,5 @@
 """The user's classes whose instances may be in a state, and their names in the encoding."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from collections import deque

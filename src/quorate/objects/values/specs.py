@@ -4,8 +4,6 @@ A ``Spec`` has at most one rule for collections and one for mappings, so a check
 backtrack: ``list[int] | list[str]`` is checked like ``list[int | str]``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import inspect

@@ -3,8 +3,6 @@
 Byte code would not do: it differs by version of Python, and is rewritten to count steps.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

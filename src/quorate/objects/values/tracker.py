@@ -9,8 +9,6 @@ Invariant: if ``growth`` does not return -1, ``save`` would accept the state exc
 and the sum of the results since the last ``save`` is at least the growth of the encoded state.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Sequence
 from itertools import chain, repeat

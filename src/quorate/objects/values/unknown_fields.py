@@ -4,8 +4,6 @@ A field that the running code lacks is *kept*: encoded separately, and restored 
 the field. Any other loss of data is refused, as in ``conversion.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Encodes values losslessly, with the same bytes on every node. It ignores annotations."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Collection, Sequence
 from enum import Enum

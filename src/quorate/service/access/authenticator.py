@@ -20,8 +20,6 @@ Invariants:
     * where authentication is required, nothing is read, written or watched before it
 """
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64encode
 from collections.abc import Callable, Iterable

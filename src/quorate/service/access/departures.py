@@ -7,8 +7,6 @@ Invariants:
     * such a session gets a full timeout from then on, unless its client has fallen silent
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.access import Policy

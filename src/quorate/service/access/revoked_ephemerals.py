@@ -10,8 +10,6 @@ begins to lead, when the policy changes, and now and then while that is enabled,
 prepared transaction can bring an ephemeral znode later.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.service.sessions.clock import SessionClock

@@ -11,8 +11,6 @@ afterwards is of a transaction that was prepared after its barrier (docs/referen
 Invariant: a client with a parked write or a waiting read is in ``LockWaits.clients``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.connection import FrameKind

@@ -1,7 +1,5 @@
 """Why a node of a group serves only supervisors, in words for its status."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.reconciling import Doubt, has_missed

@@ -7,8 +7,6 @@ serving as a single one until then, so it becomes the root group without a pause
 Invariant: a node has clients with sessions only while ``why_refused`` is empty for them.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final
 

@@ -7,8 +7,6 @@ Outstanding bytes are bounded per connection and in total. An exact total would 
 request, so each connection gets a share that shrinks as connections are added.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Final

@@ -31,8 +31,6 @@ Invariants:
 See docs/reference/limits.md.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -20,8 +20,6 @@ Invariants:
       until it has full credit, or a little longer
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from heapq import heappop, heappush

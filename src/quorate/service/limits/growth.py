@@ -5,8 +5,6 @@ znode is still on its way. It never changes the tree. A request that apply will 
 from stored results, adds nothing.
 """
 
-from __future__ import annotations
-
 from struct import error as struct_error
 from typing import Final
 

@@ -8,8 +8,6 @@ Invariant: a step of a commit never waits for a lock, or it could wait for a ``f
 See docs/reference/limits.md.
 """
 
-from __future__ import annotations
-
 from struct import error as struct_error
 from typing import Final
 

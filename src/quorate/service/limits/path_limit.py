@@ -8,8 +8,6 @@ Only requests longer than the limit are parsed, so ordinary ones cost nothing. D
 of its own: every level takes at least two bytes of the path.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from struct import error as struct_error
 from typing import Final

@@ -10,8 +10,6 @@ Invariants:
     * each rationed turn serves at least one request of each queue
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Final

@@ -11,8 +11,6 @@ Invariants:
     * no record holds data, arguments, or the hash of a password
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple, TypeAlias
 

@@ -4,8 +4,6 @@ Changes are taken from the tree's watch events, and from the audit trail where t
 So a request that was refused, undone or answered from a stored reply is never reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

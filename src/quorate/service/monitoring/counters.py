@@ -4,8 +4,6 @@ To keep them cheap they are updated per run of writes, per read and per turn, ne
 run. They are local to a node, not replicated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from itertools import islice
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The client port and ``/commands`` on the admin address share this object, so the
 values and see each other's resets. ``protocol/four_letter.py`` formats the answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from quorate.protocol.four_letter import (

@@ -1,7 +1,5 @@
 """The fields of a node's status, by subject, ready for JSON. Reading them changes nothing."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.protocol.groups import name_of, unsigned

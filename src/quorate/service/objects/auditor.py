@@ -12,8 +12,6 @@ Invariants:
     * a copy that its node doubts never counts, and never replaces another
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import chain, islice
 from struct import Struct

@@ -16,8 +16,6 @@ Invariants:
       stays there until level 3, where the table of classes can record its behaviour
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Any, Final, TypeAlias
 

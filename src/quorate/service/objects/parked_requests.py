@@ -6,8 +6,6 @@ it, so a wrong forecast costs time only.
 Invariant: no code runs for a request that the session has no permission for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

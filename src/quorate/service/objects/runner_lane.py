@@ -3,8 +3,6 @@
 Invariant: a copy counts as known only if the runner surely has it, and in that very state.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from quorate.objects import work as w

@@ -1,7 +1,5 @@
 """What a node remembers for a while about calls that were slow or have ended a runner."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 MEMORY_MS: Final = 30_000

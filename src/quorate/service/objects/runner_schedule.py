@@ -21,8 +21,6 @@ Invariants:
     * a request that has ended a runner for good is not run again
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Exists only on nodes that have classes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.replication.log_state import LEVEL_WITH_OBJECTS

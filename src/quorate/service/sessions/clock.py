@@ -12,8 +12,6 @@ to later buckets. So a session is checked about once per timeout however active 
 without a due bucket costs nothing. The caller supplies all times, in monotonic milliseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from heapq import heappop, heappush
 

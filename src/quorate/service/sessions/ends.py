@@ -5,8 +5,6 @@ applies it. So a node submits further ends only while few such deletions are on 
 session later is always safe.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.service.batch import DISCONNECT_ONLY, Expire, SilentSession

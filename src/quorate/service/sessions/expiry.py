@@ -5,8 +5,6 @@
 entry is applied, at the same place in the log on every node.
 """
 
-from __future__ import annotations
-
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.availability import Availability
 from quorate.service.batch import DISCONNECT_ONLY, Expire

@@ -4,8 +4,6 @@ A session is opened or attached through the log; ``service/state_machine.py`` th
 or ``refuse``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Final

@@ -10,8 +10,6 @@ Invariants:
     * a lost timer is harmless: the session then ends by its ordinary timeout
 """
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 from typing import Final
 

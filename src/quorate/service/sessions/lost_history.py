@@ -9,8 +9,6 @@ no node has what it saw, and its next attempt can be answered. Once the zxid has
 Invariant: a handshake is checked only at a read barrier that was requested after it arrived.
 """
 
-from __future__ import annotations
-
 from quorate.protocol.handshake import ConnectRequest
 
 

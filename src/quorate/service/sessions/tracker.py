@@ -17,8 +17,6 @@ An expiry carries the leader's epoch and its estimate of the log's time: that of
 entry plus the listening time since. ``service/batch.py`` explains why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 from struct import Struct

@@ -13,8 +13,6 @@ Invariant: two interned ACLs with the same ``wire`` mean the same; the open one 
 ``OPEN_ACL`` itself, also after a snapshot was restored.
 """
 
-from __future__ import annotations
-
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple, TypeAlias
 

@@ -8,8 +8,6 @@ up, so exactly those who may write the znode may lock there, and nobody else may
 Invariant: once the policy is enabled, no contender joins a common lock, not even a superuser.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

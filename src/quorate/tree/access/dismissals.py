@@ -15,8 +15,6 @@ Invariants:
 See docs/reference/sessions.md.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final
 

@@ -9,8 +9,6 @@ snapshot, it assumes that somebody has left; that costs one needless replacement
 Invariant: no noted zxid is above the tree's, so a secret that is written later is not exposed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.access import Exposure, Policy

@@ -7,8 +7,6 @@ Invariant: ``Session.rights`` is a cache. Its prefixes never exceed what the pre
 the session's present identities.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

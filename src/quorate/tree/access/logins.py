@@ -7,8 +7,6 @@ Notes travel wherever identities do, and exist only from feature level 3 on. No 
 name one, and no client or log is shown one.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final
 

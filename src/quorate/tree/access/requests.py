@@ -1,7 +1,5 @@
 """The requests that read and replace the access policy; ``protocol/access.py`` has their frames."""
 
-from __future__ import annotations
-
 from heapq import nsmallest
 from typing import Final
 

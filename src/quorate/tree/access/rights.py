@@ -6,8 +6,6 @@ covers ``/zookeeper``, whose ``config`` everybody may read. A grant to read does
 secret of actors, with which its holder could call their commands.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.access import Grant, Policy

@@ -3,8 +3,6 @@
 The tree only notes that a wait is due. The server has it timed, and withholds the output.
 """
 
-from __future__ import annotations
-
 from quorate.tree.sessions.sessions import Owner
 
 

@@ -8,8 +8,6 @@ Invariants:
     * below feature level 2, and until its first cut, a cluster has no trace of all this
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

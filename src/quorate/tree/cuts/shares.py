@@ -9,8 +9,6 @@ This is replicated state. It only refuses requests, so a wrong date costs fairne
 See docs/internals/groups-protocol.md.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.cuts import GAP_FACTOR, WAIT_MS_MAX

@@ -5,8 +5,6 @@ one. So a view neither outlasts a revocation nor shows what was secret then. Of 
 moved, a node has only the last ACL in this group; quorate's client also asks the new owner.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

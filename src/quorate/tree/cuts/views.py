@@ -7,8 +7,6 @@ Views belong to one node and are not state. They may be dropped at any time, but
 that the later ones hold: one that goes before an older one leaves that to it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.objects.host import Host

@@ -16,8 +16,6 @@ Invariants:
       claimant's session
 """
 
-from __future__ import annotations
-
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.groups import Presence
 from quorate.protocol.handshake import PASSWORD_BYTES

@@ -11,8 +11,6 @@ Invariants:
     * the counters of a spread path's copies keep their sums, so no sequence number repeats
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.extensions import COUNTER_MAX

@@ -13,8 +13,6 @@ has committed. It serves clients once all are finished. A home then forgets its 
 that is restored again, alone, is told "aborted".
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.groups import TransactionId

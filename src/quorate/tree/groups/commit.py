@@ -11,8 +11,6 @@ A prepared transaction cannot fail, because:
     * parts that depend on more are refused: on a session, on users' code, or on ``/zookeeper``
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, TypeAlias
 

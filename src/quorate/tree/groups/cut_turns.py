@@ -8,8 +8,6 @@ Invariants:
     * each team (``teams.py``) has its own turns, so no other believes its reports
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.cut_turns import AGE_UNKNOWN_MS, NO_FLOOR, Turn

@@ -12,8 +12,6 @@ The ``admit`` methods come before all other checks of a write. They raise ``Misp
 ``Blocked``, and change nothing.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

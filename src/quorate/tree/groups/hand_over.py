@@ -8,8 +8,6 @@ shard. In the other groups it touches only shells and strays, so it cannot fail 
           | long cversion | long sequence           in a decide, if prepares gave up counters
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

@@ -6,8 +6,6 @@ Invariants:
     * all of it is bounded by constants, which are equal on all nodes
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.fast_zlib import crc32

@@ -5,8 +5,6 @@ Their names never change, so no child that stays is missed, and a reply costs no
 A cursor that this node does not know, or has dropped, starts the listing again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 from typing import Final

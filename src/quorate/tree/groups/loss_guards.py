@@ -1,7 +1,5 @@
 """What a group refuses to take part in after a loss, its own or another's (``reconciling.py``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.groups import SPREAD

@@ -9,8 +9,6 @@ Invariants:
     * ``outgoing`` and ``incoming`` end when the map changes above, at or below their tops
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

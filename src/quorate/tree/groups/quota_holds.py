@@ -4,8 +4,6 @@ The room depends only on the ledger, so a replica that loads a snapshot finds th
 upper bound: nothing is credited for what a part replaces or deletes.
 """
 
-from __future__ import annotations
-
 from quorate.protocol.groups import TransactionId
 from quorate.protocol.jute import Reader
 from quorate.tree.groups.ledger import Prepared

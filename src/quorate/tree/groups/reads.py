@@ -1,7 +1,5 @@
 """Reads in a group: which must wait, which belong elsewhere, and those that only groups answer."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.errors import RemoteProtocolError

@@ -6,8 +6,6 @@ Invariants:
     * an install makes no stray visible, and no prepared transaction impossible
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.directory import merged, read_directory

@@ -4,8 +4,6 @@ What the group no longer owns is swept. What it gains has no data: a path exists
 needs it, and then has the nearest ACL that some group still knows.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from quorate.errors import RemoteProtocolError

@@ -1,7 +1,5 @@
 """What a restore changes in the tree of a group. Equal arguments give equal trees."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from quorate.protocol.groups import TransactionId

@@ -11,8 +11,6 @@ Invariants:
     * a group leaves only if it owns nothing, and no transaction can need it any more
 """
 
-from __future__ import annotations
-
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.directory import GROUP_NUMBER_MAX, NOWHERE, Directory, Servers, is_fit, merged
 from quorate.protocol.jute import INT, Reader, encode_buffer

@@ -4,8 +4,6 @@ Nothing here fires a watch or changes a parent's counters. A sweep names its pat
 may walk a tree in different orders.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

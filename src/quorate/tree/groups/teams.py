@@ -4,8 +4,6 @@ A *team* is all sessions with the same grants. Of a bounded table it may take as
 free, so half at most.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from quorate.protocol.jute import INT, encode_buffer

@@ -6,8 +6,6 @@ Invariants:
     * TTLs and objects' clocks stand still while their slice is under way, so nothing ends early
 """
 
-from __future__ import annotations
-
 from struct import error as struct_error
 from typing import Final
 

@@ -12,8 +12,6 @@ Invariant: applied in order, the rows create parents before their children, remo
 children, and create siblings in the order that they have here.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What a group remembers of doubts about its map, and of losses (``reconciling.py``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.jute import INT, LONG, Reader

@@ -7,8 +7,6 @@ on it. The quotas of the access policy use ``counted_bytes``, which is, so all n
 that.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.tree.access.acl import OPEN_ACL, Acl, Entry, Identities

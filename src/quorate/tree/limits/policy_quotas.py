@@ -8,8 +8,6 @@ Invariant: a quota's usage is the ``counted_bytes`` of its subtree and the ``hol
 follow from replicated state, so all replicas refuse the same writes, restored or not.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorate.protocol.access import Allowance

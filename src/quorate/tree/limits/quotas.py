@@ -29,8 +29,6 @@ Invariants (``check`` verifies them in tests):
     * the count of a deleted quota is invisible: a restored replica does not have it
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple, Protocol
 

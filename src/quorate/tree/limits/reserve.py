@@ -4,8 +4,6 @@ Programs need locks, jobs and consumers to get rid of their data, so each limit 
 it. A write's share is in percent of that reserve. Quotas ask at apply, so all nodes must agree.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol import cache_layout, job_record

@@ -7,8 +7,6 @@ Work that cannot wait for a later turn calls ``pulse`` at each step. The driver 
 of life (``consensus/raft/busy.py``). Nothing comes back, so the caller stays deterministic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

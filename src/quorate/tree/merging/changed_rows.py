@@ -3,8 +3,6 @@
 It is a cache of this node, not state. Any other write gives the znode an mzxid that no entry has.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.protocol.merging_rows import Rows

@@ -9,8 +9,6 @@ Invariants:
     * a sealed value never changes, and a full one gets no new key
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.errors import RemoteProtocolError

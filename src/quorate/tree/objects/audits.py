@@ -14,8 +14,6 @@ Invariant: whatever a call does, it changes nothing outside its object, the obje
 stored answer and, if it creates the object, the parent's counters.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ From level 3 users' classes do not: a command takes its effect from the log (``e
 query is passed on (``queries.py``).
 """
 
-from __future__ import annotations
-
 from struct import error as struct_error
 from typing import Any, Final, NamedTuple
 

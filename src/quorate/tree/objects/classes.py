@@ -10,8 +10,6 @@ Invariants:
     * at level 1 a switch converts all objects of the class, or changes nothing
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from quorate.errors import InvariantBroken

@@ -9,8 +9,6 @@ Invariants:
     * the effects on an object are taken in order, and none that changes it is left out
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.objects.wire import pack_call

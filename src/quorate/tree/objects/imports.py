@@ -10,8 +10,6 @@ Invariants:
     * the object's clock goes on from where it stood, so no lease ends early
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.errors import ClassMissing

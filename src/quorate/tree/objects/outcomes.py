@@ -3,8 +3,6 @@
 The sessions that it lists are resumed next, and take the other effects (``effects.py``).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.objects import work

@@ -9,8 +9,6 @@ Invariants:
     * ``ObjectZnode.waiting`` follows from the children; ``waiting_calls`` alone builds it
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

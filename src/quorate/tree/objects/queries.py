@@ -1,7 +1,5 @@
 """Queries of users' classes: the tree checks them, and notes the state that a runner must ask."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.objects.active import ActiveClass

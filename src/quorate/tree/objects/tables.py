@@ -14,8 +14,6 @@
 Only classes are part of the digest. The last two are not replicated, but stay with the copy.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

@@ -7,8 +7,6 @@ None of this is replicated state, but a replay of a recording must find the same
 not depend on when a process happens to save an object.
 """
 
-from __future__ import annotations
-
 from quorate.tree.limits.footprint import OBJECT_FACTOR
 from quorate.tree.state import State
 from quorate.tree.store.znode import ObjectZnode

@@ -3,8 +3,6 @@
 See docs/reference/objects.md.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.objects.shipped_leases import above_floor, withheld_answer

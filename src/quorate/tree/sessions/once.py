@@ -23,8 +23,6 @@ command's checksum for a body. That stores QUOTA_EXCEEDED, unless a reply is sto
 session that cannot store its reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from struct import Struct
 from typing import Final, TypeAlias

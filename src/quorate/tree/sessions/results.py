@@ -13,8 +13,6 @@ Invariants:
     * ``size_bytes`` and ``total`` are sums over the stored results
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ replicas agree on the owner, and refuse requests of a former owner that are orde
 change. The leader decides expiry, also through the log.
 """
 
-from __future__ import annotations
-
 from hmac import compare_digest
 from typing import Final, NamedTuple
 

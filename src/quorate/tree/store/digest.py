@@ -15,8 +15,6 @@ After a large snapshot is loaded the digest is *behind*: the records are not has
 any time, but slow until then.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

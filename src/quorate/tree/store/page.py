@@ -7,8 +7,6 @@ A content has no ACL. Slots with equal ACLs refer to one byte string, which goes
 Invariant: the buffer has no gaps, and little spare capacity, so there is nothing to clean.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import accumulate

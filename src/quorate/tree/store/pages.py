@@ -8,8 +8,6 @@ a stored hash is right, or 0 in a page below ``unhashed``; of two neighbouring p
 than half full. A running snapshot gets the content of a slot before it changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 from typing import Final

@@ -10,8 +10,6 @@ cannot predict: they cost more memory, but no more time. Nothing here has an ord
 Invariant: the checksums in a bucket rise, and there are at most ``BUCKET_ENTRIES_MAX``.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

@@ -8,8 +8,6 @@ The digest is not stored either, because it must describe the tree that was actu
 computed later, in slices (``digest.py``), so that the node serves sooner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from struct import Struct
 from struct import error as struct_error

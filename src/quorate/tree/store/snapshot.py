@@ -31,8 +31,6 @@ Blocks of other kinds than 8 and 10 hold whole records. The counts at the end te
 snapshot from a whole one; a snapshot contains no watches, which are local.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from struct import Struct

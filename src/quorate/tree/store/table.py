@@ -16,8 +16,6 @@ Invariants: a znode is in ``loose`` or inside a page, never both; a child is in 
 paths or has a slot, never both; the digest's sum and notes cover only ``loose``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Final, NamedTuple

@@ -17,8 +17,6 @@ Invariants: ``cversion`` = creates + deletes of children (wraps as Java's ``int`
 child, initially that of its own creation.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from struct import Struct
 from typing import Any, Final, TypeAlias

@@ -9,8 +9,6 @@ newest change of each znode since the page before. A znode that did not change w
 ends as its last change. So the sum is exact as of the last page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from hashlib import blake2b
 from typing import Final

@@ -5,8 +5,6 @@ It is not state. Each node derives it from the log, so all have the same changes
 Invariant: the ring has every change with a zxid above ``floor``, in order.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from quorate.protocol.access import Policy

@@ -7,8 +7,6 @@ other case it tells the reader to ask, and that request is checked and rationed 
 Invariant: a live reader has been sent all its changes up to ``Feeds._pushed_zxid``.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any, Final
 

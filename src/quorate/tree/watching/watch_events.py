@@ -10,8 +10,6 @@ that made it and before any read can show it. Failed writes and failed multis fi
 events of a multi come after all its parts are in place, in their order.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias

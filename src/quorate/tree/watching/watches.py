@@ -19,8 +19,6 @@ Invariant: the tables agree with ``_held`` (watches by connection), neither keep
 ``_weights`` and ``_weight`` are sums over ``_held``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, Final, Protocol

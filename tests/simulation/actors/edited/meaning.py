@@ -3,8 +3,6 @@
 A meaning is a number, a string, None, a ``Thing`` or a ``Many``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 

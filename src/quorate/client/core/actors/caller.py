@@ -7,8 +7,6 @@ Invariants:
     * a *joined* call (one that a command awaits) is retried only with its transaction
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
 from functools import partial

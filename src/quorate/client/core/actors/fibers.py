@@ -3,8 +3,6 @@
 A stopped fiber is never resumed, so none may rely on ``finally``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from typing import Any, TypeAlias, TypeVar
 

@@ -1,7 +1,5 @@
 """The I/O interfaces of actors' callers and workers; ``client/actors/host.py`` implements them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 

@@ -5,8 +5,6 @@ recent release in two of three traits: its module, its fields and its methods. I
 not be part of a program that still defines that release in another module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

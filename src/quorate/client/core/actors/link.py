@@ -1,7 +1,5 @@
 """A caller's connection to one worker."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import Final, Protocol

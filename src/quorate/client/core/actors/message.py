@@ -1,7 +1,5 @@
 """A message to an actor, before it is stored."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from quorate.client.core.actors.host import Host

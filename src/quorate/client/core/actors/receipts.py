@@ -6,8 +6,6 @@ Invariants:
     * only the nodes remove a receipt, by its TTL, so no client's clock can shorten its life
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final

@@ -3,8 +3,6 @@
 Every znode gets the ACL of ``/actors``, so it does not matter who creates it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar

@@ -16,8 +16,6 @@ Readers ignore the fields at the end of a frame that they do not know. So a work
 Until the peer has authenticated, a frame has at most ``HANDSHAKE_BYTES_MAX``.
 """
 
-from __future__ import annotations
-
 import hmac
 from abc import ABC, abstractmethod
 from enum import IntEnum

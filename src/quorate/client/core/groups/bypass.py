@@ -10,8 +10,6 @@ Invariants:
     * a write never does once the lease of a hold in another group may have run out
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

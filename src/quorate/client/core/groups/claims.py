@@ -10,8 +10,6 @@ Invariants:
       have arrived there end with that session's lease
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.client.core.groups.procedure import Pause, Procedure, Role, Send

@@ -11,8 +11,6 @@ Invariants:
     * a part's error is raised only when every part that outranks it has passed
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Any, Final, NamedTuple

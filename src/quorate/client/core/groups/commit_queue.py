@@ -4,8 +4,6 @@ Locks never wait, so such commits would abort each other, and the more there wer
 succeed. This is only for speed: the locks decide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 

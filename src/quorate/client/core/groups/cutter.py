@@ -13,8 +13,6 @@ Invariants:
 See docs/internals/groups-protocol.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeVar

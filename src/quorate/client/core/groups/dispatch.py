@@ -8,8 +8,6 @@ Invariants:
     * a write that was submitted under a hold is not sent once that hold's lease or session is lost
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, TypeAlias
 
 from quorate.client.core import requests

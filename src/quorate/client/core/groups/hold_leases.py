@@ -7,8 +7,6 @@ its lease. That write precedes any hand-over, at which a full timeout begins.
 Invariant: a hold ends with its own lease, and with its session's unless it waits for a claim.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ Invariant: only a sound group's map stops another group, and a foreign group onl
 See docs/internals/groups-protocol.md#losses.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.client.core.groups import policies, reconciling

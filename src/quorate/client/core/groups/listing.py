@@ -7,8 +7,6 @@ callers see is the owner's, with the sums of all copies for ``num_children``, ``
 Invariant: a listing is made of answers that cover each range exactly once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Any, Final
 

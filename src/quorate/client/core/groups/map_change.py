@@ -6,8 +6,6 @@ client asks them one after the other, and follows their progress until the map s
 Invariant: a request that was recorded and then cancelled is not made again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Builders and decoders of the requests in ``protocol/groups.py``, and the group of a request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple

@@ -12,8 +12,6 @@ Invariants:
     * a seal is lifted again if its tail takes longer than ``TAIL_MS`` to copy
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count

@@ -5,8 +5,6 @@ A group takes only a higher version than its own, so any number of these may run
 See docs/internals/groups-protocol.md#the-access-policy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

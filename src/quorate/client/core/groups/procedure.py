@@ -4,8 +4,6 @@ A procedure yields steps, and the router resumes it with their results. It has n
 so clients, supervisors and the simulator run the same code. No step raises: errors are results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from enum import IntEnum
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar

@@ -1,7 +1,5 @@
 """Selects the procedure for a request that spans groups, and splits transactions by group."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

@@ -11,8 +11,6 @@ Invariants:
     * a group installs the map only after the newest access policy
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from itertools import cycle
 from typing import Final, TypeAlias

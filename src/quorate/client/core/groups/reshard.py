@@ -3,8 +3,6 @@
 Invariant: a ``spread`` or ``place`` that the map shows already needs no group to answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, Final

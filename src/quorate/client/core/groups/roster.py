@@ -4,8 +4,6 @@ The router's sessions need the identity ``supervisor``. Each procedure completes
 run has left, and returns once all groups know the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Final

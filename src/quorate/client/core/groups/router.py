@@ -14,8 +14,6 @@ Invariant: no session closes before the work under all holds has ended, or a lea
 See docs/operations/groups.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 A procedure is never interrupted, so one whose caller has left still finishes what it has begun.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

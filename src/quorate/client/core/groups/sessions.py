@@ -1,7 +1,5 @@
 """Opens a client's sessions in each group on demand, and combines their connection states."""
 
-from __future__ import annotations
-
 from quorate.client.core.groups.procedure import Role
 from quorate.client.core.groups.siblings import Siblings, nodes_in
 from quorate.client.core.session import SessionCore

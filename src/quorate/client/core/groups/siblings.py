@@ -9,8 +9,6 @@ Invariants:
     * a row that a node hides is not taken for a move, so no hold leaves its group because of that
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.client.config.address import parse_hosts

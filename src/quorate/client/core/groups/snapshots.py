@@ -1,7 +1,5 @@
 """Snapshots over several groups: takes their cuts, and routes reads by the cut's shard map."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, cast
 

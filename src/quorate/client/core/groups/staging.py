@@ -9,8 +9,6 @@ Invariants:
       the next, and would then take the middle of a znode's data for a slice
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -9,8 +9,6 @@ Invariants:
     * a restored group has the access policy of a pledge's home, or a newer one, before its finish
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final

@@ -10,8 +10,6 @@ Invariants:
       could follow the target's newer ones
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -3,8 +3,6 @@
 See docs/operations/groups.md#a-lost-group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Final
 

@@ -8,8 +8,6 @@ Invariants:
     * requests and occurrences take turns if both wait
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from quorate.client.jobs.schedule import Schedule

@@ -1,7 +1,5 @@
 """The date that jobs and workers go by: their machine's, unless it is far from the cluster's."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _TRUSTED_MS: Final = 100

@@ -14,8 +14,6 @@ Invariants:
     * only ``leave`` and the end of the client stop it
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -14,8 +14,6 @@ Invariants:
     * each group has its own turn, so no job waits for one whose path is in another group
 """
 
-from __future__ import annotations
-
 from quorate.client.core.recipes.participant import Participant, Scheduler
 
 

@@ -1,7 +1,5 @@
 """A process's turn as the leader of a job, and the runs that it claims; ``job.py`` drives both."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

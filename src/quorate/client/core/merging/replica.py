@@ -9,8 +9,6 @@ Invariants:
     * every update is committed, or ``loss`` says so
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress

@@ -6,8 +6,6 @@ Invariants:
     * a key is in at most one unsent delta, so an outage takes memory by keys and not by time
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import islice

@@ -7,8 +7,6 @@ Invariant: a replica rests, without a timer, only while it is connected and has 
 update and each of its own steps stirs it, and it then has its next interval within ``every_ms``.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial

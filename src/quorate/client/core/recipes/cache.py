@@ -21,8 +21,6 @@ Invariants:
     * a copy is served for at most a session timeout after the service last showed it unchanged
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, TypeAlias

@@ -8,8 +8,6 @@ Invariants:
     * the service forgets an answer only after this client has received it
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

@@ -24,8 +24,6 @@ Invariants:
     * a hold that ends while its work runs keeps its znode until the work ends, or for one lease
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeAlias

@@ -11,8 +11,6 @@ Invariants:
     * the stage is OUT only when the znode is gone or its session is over
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Sequence
 from copy import copy

@@ -10,8 +10,6 @@ Invariants:
     * a party that cannot tell which of the two happened says so, and does not start over
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import takewhile

@@ -5,8 +5,6 @@ and its data was never set. Its ACL is checked one round trip earlier: no reques
 depend on it.
 """
 
-from __future__ import annotations
-
 from quorate.client.core import requests
 from quorate.client.core.made_paths import MadePath
 from quorate.client.core.recipes.participant import TRANSIENT, Participant, Stage, Steps, ask

@@ -1,7 +1,5 @@
 """What a job does differently in the blocking client: where coroutines run, and how it waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.client.hooks.job_threads import run_on_new_loop

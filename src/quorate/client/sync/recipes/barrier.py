@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/recipes/barrier.py: change that one.
 """A reusable barrier for a fixed number of parties."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.client.config.address import Duration, from_timedelta

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/recipes/blocks.py: change that one.
 """The ``with`` blocks of a lock: each releases its own hold, and reports its loss."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple, TypeVar
 

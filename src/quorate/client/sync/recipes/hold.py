@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/recipes/hold.py: change that one.
 """``Hold``: the handle of an acquired lock, semaphore permit or leadership."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/recipes/inheriting.py: change that one.
 """``PARENT_ACL``. The protocol has no inheritance, so the client copies the parent's list."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ An order is a child of the job's record (``protocol/job_record.py``), so giving 
 with the leader's writes, however often the job runs.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from quorate.client.config.address import Duration, join

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/recipes/objects.py: change that one.
 """Handles of replicated objects (docs/guides/objects.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar, cast

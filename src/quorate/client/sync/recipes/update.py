@@ -4,8 +4,6 @@
 Only a refused write is retried. One with an unknown outcome raises, so no change is applied twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 

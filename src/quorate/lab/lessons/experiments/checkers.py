@@ -1,7 +1,5 @@
 """Experiments on the simulator's checkers: safety against liveness, and how small a run may be."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace

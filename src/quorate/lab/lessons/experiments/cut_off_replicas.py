@@ -1,7 +1,5 @@
 """What the replicas of a merging value can do on each side of a partition."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The three engines side by side: the picture of ``lab/lessons/engine_costs.py``."""
 
-from __future__ import annotations
-
 from quorate.lab.lessons.engine_costs import Figures, each_figure
 from quorate.lab.lessons.experiment import Experiment, Progress, Result, confirm
 from quorate.lab.lessons.figures import Cell, Table, Tone

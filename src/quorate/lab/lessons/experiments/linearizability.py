@@ -1,7 +1,5 @@
 """Experiments with the linearizability checker: its cost, its verdicts and its models."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Experiments on when consensus makes progress: timeouts, valence, stabilisation, partitions."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from statistics import median_high

@@ -1,7 +1,5 @@
 """Experiments on state machine replication: equal commands in equal order give equal states."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ write A in group 1 is answered, and then write B begins in group 2. A snapshot o
 wrong if it shows B without A.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count, product
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Why consensus is needed: one copy, a primary with a backup, and a majority, under faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Invariant: reading a written command gives an equal command.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from difflib import get_close_matches

@@ -5,8 +5,6 @@ Invariants:
     * only ``wait`` and ``step`` take virtual time
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.errors import UsageError

@@ -6,8 +6,6 @@ and heartbeats are left out: they say nothing that a node's state does not.
 Invariant: replaying changes nothing in the run that is replayed.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from contextlib import suppress

@@ -6,8 +6,6 @@ and Ousterhout, "In Search of an Understandable Consensus Algorithm".
 Invariant: a rule's cluster does not break while the student only waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, NamedTuple
 

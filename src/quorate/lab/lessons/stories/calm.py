@@ -1,7 +1,5 @@
 """The story of CALM: three shopping carts under the same deliveries, with the log and without."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from quorate.consensus.inspection import MessageView, Purpose

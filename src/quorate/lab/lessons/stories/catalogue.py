@@ -3,8 +3,6 @@
 A story's module is imported when the story is used: a browser has less than some of them need.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from quorate.errors import UsageError

@@ -1,7 +1,5 @@
 """Stories about Raft's elections: a normal one, a split vote, and FLP's adversary."""
 
-from __future__ import annotations
-
 from quorate.lab.lessons.scripted_run import (
     FIRST_MS,
     SECOND_MS,

@@ -1,7 +1,5 @@
 """Stories about the other engines: Multi-Paxos, its duelling proposers, and ZAB."""
 
-from __future__ import annotations
-
 from quorate.lab.lessons.scripted_run import FIRST_MS, SECOND_MS, ScriptedRun, scenario_for
 from quorate.lab.lessons.story import Breach, Script, Step, Story, mutant_of, skip
 from quorate.lab.mutants import paxos, zab

@@ -1,7 +1,5 @@
 """Stories about Raft's log: repair, the commit rule of Figure 8, and a membership change."""
 
-from __future__ import annotations
-
 from quorate.lab.lessons.scripted_run import (
     FIRST_MS,
     SECOND_MS,

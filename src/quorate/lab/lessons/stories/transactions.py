@@ -1,7 +1,5 @@
 """The story of two-phase commit between two groups (Gray 1978; Spanner §2.1 and §4.2.1)."""
 
-from __future__ import annotations
-
 from quorate.lab.lessons.scripted_groups import SCENARIO, ScriptedGroups
 from quorate.lab.lessons.scripted_run import FIRST_MS, SECOND_MS
 from quorate.lab.lessons.story import Breach, Script, Step, Story, mutant_of, skip

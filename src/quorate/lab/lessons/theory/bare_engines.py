@@ -5,8 +5,6 @@ Messages go to ``post``, clocks move only by ``tick``, and persistence is instan
 It works with any engine and treats messages as opaque.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

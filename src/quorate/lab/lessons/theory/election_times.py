@@ -17,8 +17,6 @@ Invariants:
     * one seed fixes a trial; skipping idle ticks (``next_wake``) changes no outcome
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

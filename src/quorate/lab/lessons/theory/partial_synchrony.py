@@ -10,8 +10,6 @@ Invariants:
     * what was sent before GST and not lost arrives within the bound after it
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 

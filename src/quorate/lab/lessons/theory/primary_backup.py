@@ -5,8 +5,6 @@ takes the other for dead and carries on alone, as it must if the pair is to surv
 two primaries meet, the one that took over last wins, and the other copies its state.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 

@@ -18,8 +18,6 @@ Source: Lamport 2001 (Paxos Made Simple); the configurations and valences are th
 Lynch and Paterson 1985.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

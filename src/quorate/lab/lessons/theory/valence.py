@@ -10,8 +10,6 @@ Invariants:
     * valence only ever loses values along a step: what cannot be decided stays so
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ An *order* is one call or message, and has a *leg* for each entry that it must m
 reads the tree of whichever node of a group has applied the most, before that node's replies leave.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The checker wraps each node's state machine and observes the batches that the re
 It treats their contents as opaque.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

@@ -5,8 +5,6 @@ tree. It hears of every change through a recursive watch, from whichever node ap
 identifies a znode by a user in its ACL, so it shares no code with the recipe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """The property checkers of one simulated cluster, and the checks on how nodes handle faults."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.consensus.engine import Engine

@@ -8,8 +8,6 @@ anything seen before it was sent, and replies are correct at their zxids. The se
 ``checking/`` verifies the same without trusting zxids.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from itertools import pairwise
 from typing import Any, Final

@@ -11,8 +11,6 @@ which implies total order and agreement. Integrity, both primary orders and prim
 checked against what each primary was asked to broadcast.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 from zlib import crc32

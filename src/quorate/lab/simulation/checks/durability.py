@@ -7,8 +7,6 @@ Invariant: recovery returns everything confirmed, plus at most the writes in fli
 damage. After injected damage it may instead report a doubt that covers what is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A cursor does not name its group, and a batch may have been sent before a login.
 if it fits any group, with any identity that the reader's process has had.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

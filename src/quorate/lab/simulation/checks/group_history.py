@@ -8,8 +8,6 @@ plain deletes, however many blind writes overlap.
 In the history a znode is two registers: its data, and whether it exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial

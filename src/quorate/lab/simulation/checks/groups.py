@@ -1,7 +1,5 @@
 """Safety and liveness of groups: judges a ``Ledger`` (``group_history.py``), and single answers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field

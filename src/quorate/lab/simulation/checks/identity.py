@@ -4,8 +4,6 @@ The checker gets the ground truth about machines (right directory, copy, removed
 node that starts, becomes a member, links to a peer or stops.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from quorate.lab.simulation.properties import liveness, safety

@@ -3,8 +3,6 @@
 ``jobs.py`` checks the rest, also that no such run begins beside another.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import inf
 

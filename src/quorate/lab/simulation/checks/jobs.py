@@ -5,8 +5,6 @@ Each write of the record follows a read of the version before, so the checker se
 counts occurrences by itself.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -8,8 +8,6 @@ its end.
 Together the deadlines bound the time that waiters spend without a holder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from typing import Final
 

@@ -7,8 +7,6 @@ The recipes promise no exclusion for a holder whose znode another client deletes
 exempts such a holder from exclusion, but not from the fence or the guard.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple

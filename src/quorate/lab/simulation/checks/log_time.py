@@ -1,7 +1,5 @@
 """Checks that the log's time, on which leases of objects and TTLs run, never runs ahead."""
 
-from __future__ import annotations
-
 from quorate.consensus.entry import Entry
 from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import safety

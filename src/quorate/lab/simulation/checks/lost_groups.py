@@ -1,7 +1,5 @@
 """What must hold while whole groups lose their disks (docs/operations/groups.md#a-lost-group)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

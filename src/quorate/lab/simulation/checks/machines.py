@@ -1,7 +1,5 @@
 """Safety and liveness of machines and their coordinator."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.properties import liveness, safety

@@ -1,7 +1,5 @@
 """Checks the answers to an operator's requests against the leaders' audit lines."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from quorate.cluster.steps import Message

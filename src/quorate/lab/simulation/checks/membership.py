@@ -8,8 +8,6 @@ the first time anywhere, a majority of every half of the configuration in force 
 disk.
 """
 
-from __future__ import annotations
-
 from quorate.consensus import member_change
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import ChangeOutcome, Effects, Leadership

@@ -1,7 +1,5 @@
 """Checks the replicas of a merging value against what their programs did."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

@@ -4,8 +4,6 @@ A *reference* applies each batch before the first node does, and never restarts.
 node must equal it, whatever the class has done in any runner.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from copy import copy

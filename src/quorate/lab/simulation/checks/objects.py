@@ -6,8 +6,6 @@ node does what it did in the runner whose effect the log has. Callers must be to
 saw.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from copy import deepcopy
 from dataclasses import dataclass, fields

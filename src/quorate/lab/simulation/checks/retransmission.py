@@ -9,8 +9,6 @@ Forwarded batches, entries and snapshot chunks count; heartbeats and votes do no
 decodes every message, so it runs only when bandwidth is limited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ The checkers keep this copy independently of engine and storage. It holds a fing
 entry instead of the entry.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 from zlib import crc32
 

@@ -8,8 +8,6 @@ It parses batches (``service/batch.py``) and frame headers but does not use the 
 Invariant: ``model`` is the state after all batches applied anywhere, never behind any node.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from typing import Any, Final

@@ -9,8 +9,6 @@ ACLs, containers and TTLs are not modelled, because simulated clients do not use
 Invariant: ``history[path]`` has one entry for each transaction that changed the facts of ``path``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from copy import copy
 from typing import Any, Final, NamedTuple

@@ -4,8 +4,6 @@ It reads the tree of whichever node applies a batch first, and learns from ``Sta
 look. It uses neither the ring nor the events of watches, from which the ring is filled.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ faults`` all use this one list.
 Invariant: parsing a formatted action gives an equal action.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import fields
 from typing import Any, NamedTuple

@@ -7,8 +7,6 @@ which the mutants are caught.
 Invariant: any ``len(ROUND)`` consecutive seeds run every workload.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES

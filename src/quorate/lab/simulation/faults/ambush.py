@@ -12,8 +12,6 @@ Invariants:
     * a queue expires if its moments do not come
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

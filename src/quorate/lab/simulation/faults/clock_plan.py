@@ -6,8 +6,6 @@ minority or all nodes. No guarantee may depend on wall clocks.
 It uses its own random stream, so the seed's other faults are the same with and without it.
 """
 
-from __future__ import annotations
-
 from quorate.lab.simulation.faults.draft import MS, SECOND, Draft
 from quorate.lab.simulation.world import Rng
 

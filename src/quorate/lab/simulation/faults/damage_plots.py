@@ -7,8 +7,6 @@ arranges that. The plots use their own random stream, so the seed's other faults
 Invariant: only the draft's victims are damaged, so the plots keep to its fault budget.
 """
 
-from __future__ import annotations
-
 from quorate.lab.simulation.faults.actions import ROT_AT_END, ROT_IN_LAST_WRITE
 from quorate.lab.simulation.faults.ambush import ELECTED
 from quorate.lab.simulation.faults.draft import MS, SECOND, Draft

@@ -4,8 +4,6 @@ The source is often cut off for a while beforehand, so that the new cluster lack
 that clients still know of. The other faults of the run go on in the new cluster.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -5,8 +5,6 @@ It holds the nodes, the duration and the nodes that may be damaged permanently.
 Invariant: nothing is added at or after the end of the faults.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.lab.simulation.faults.actions import Action

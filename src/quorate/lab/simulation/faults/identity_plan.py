@@ -4,8 +4,6 @@ These runs start with empty data directories (``set founding 1``). The plan uses
 stream, so the seed's other faults are the same with and without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Retries can turn a short stall into a long one, but only if messages have a cost
 own random stream, so the seed's other faults are the same with and without it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from quorate.lab.simulation.faults.draft import MS, SECOND, Draft

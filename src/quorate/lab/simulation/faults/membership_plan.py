@@ -7,8 +7,6 @@ reach only an isolated leader and are rolled back.
 The plan uses its own random stream, so the seed's other faults are the same with and without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -10,8 +10,6 @@ other faults may hit every node at once.
 Invariant: the same seed and options give the same scenario, on any machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 

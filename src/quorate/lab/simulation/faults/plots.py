@@ -5,8 +5,6 @@ paper or bug report, and draws the nodes, faults, delays and durations. The firs
 docstring is its help text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.lab.simulation.faults.ambush import (

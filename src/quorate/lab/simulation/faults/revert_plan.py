@@ -3,8 +3,6 @@
 The plan uses its own random stream, so the seed's other faults are the same with and without it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from quorate.cluster.addresses import start_wait_ms

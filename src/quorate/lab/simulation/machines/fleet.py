@@ -3,8 +3,6 @@
 A fault of a machine hits all its replicas and its own client.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import replace

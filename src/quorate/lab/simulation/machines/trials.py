@@ -1,7 +1,5 @@
 """Runs of a fleet: writers, and faults from a seed."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from functools import partial

@@ -4,8 +4,6 @@ Everything from the ``Client`` down to the bytes is production code, on the asyn
 process supplies what an operating system would: an event loop, connections, clocks and randomness.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

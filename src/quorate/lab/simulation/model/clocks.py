@@ -7,8 +7,6 @@ Invariants:
     * only the wall clock jumps; it can also be set wrong for a stated time
 """
 
-from __future__ import annotations
-
 from quorate.lab.simulation.world import World
 
 WALL_ORIGIN_MS = 1_700_000_000_000

@@ -10,8 +10,6 @@ Invariants:
       nodes than the cluster can lose; a hand-written scenario may exceed that
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple

@@ -12,8 +12,6 @@ Invariants:
     * nothing here draws from the network's random stream
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol

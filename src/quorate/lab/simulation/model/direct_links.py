@@ -6,8 +6,6 @@ and delays messages and cuts links.
 Invariant: no link opens to a node whose data directory the peer refuses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

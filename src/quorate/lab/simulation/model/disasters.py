@@ -7,8 +7,6 @@ case, in which the old cluster lives on beside its successor.
 Invariant: no message of the old cluster reaches the new one, which real nodes refuse by its id.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

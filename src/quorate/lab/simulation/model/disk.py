@@ -19,8 +19,6 @@ Invariants: the same calls and the same draws give the same bytes; handles opene
 are dead after it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias

@@ -13,8 +13,6 @@ Invariants:
     * the same calls and draws give the same damage
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 

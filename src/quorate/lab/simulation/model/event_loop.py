@@ -11,8 +11,6 @@ Invariants:
 """
 
 # ruff: noqa: SLF001
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -12,8 +12,6 @@ Invariants:
       disk faults always starts and never stops by itself
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress

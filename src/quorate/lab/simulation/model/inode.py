@@ -9,8 +9,6 @@ Invariants:
     * an unreadable sector becomes readable when it is written
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias

@@ -7,8 +7,6 @@ Invariant: damaged bytes go through the real framing (``protocol/peer.py``), and
 delivers in spite of the damage stops the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Runs the membership tasks of ``cluster/`` in a simulated process, as ``node/node.py`` does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple

@@ -12,8 +12,6 @@ Invariants:
     * a link of limited bandwidth carries one message after the other, in order
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -13,8 +13,6 @@ Invariant: in every configuration that is in force anywhere or was requested, fe
 voters have injected disk damage. No protocol survives the loss of a majority.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

@@ -13,8 +13,6 @@ Invariants:
     * a copy holds what a directory held, settled as after a loss of power
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@ while the link is cut or clogged; a lost one breaks the connection. A request th
 be handled long after its sender gave up.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from functools import partial

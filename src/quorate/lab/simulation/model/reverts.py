@@ -9,8 +9,6 @@ faults end.
 Invariant: a copy holds what a directory held at one instant, settled as after a loss of power.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

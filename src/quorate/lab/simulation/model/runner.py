@@ -1,7 +1,5 @@
 """Runs the tasks of ``cluster/`` in virtual time; ``cluster/steps.py`` describes their steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

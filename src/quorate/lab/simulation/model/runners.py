@@ -4,8 +4,6 @@ A workload says what a call does to its process through ``CONDUCT``. Otherwise a
 a fixed short time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

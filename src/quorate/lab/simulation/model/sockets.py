@@ -9,8 +9,6 @@ Invariants:
       restarted, it answers with a reset
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -3,8 +3,6 @@
 The counterpart of ``node/process.py``, which takes them from the command line.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from quorate.cluster.addresses import addresses_of, cluster_text

@@ -7,8 +7,6 @@ read.
 Invariant: when the faults end, every call must end, and every process must get a copy again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress

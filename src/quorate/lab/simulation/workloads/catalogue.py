@@ -3,8 +3,6 @@
 A workload is imported when it is first used: the playground runs where msgspec is not installed.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from quorate.errors import SettingsError

@@ -8,8 +8,6 @@ locally.
 ``flood`` submits many commands at once without waiting; all other steps wait for their answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 from zlib import crc32

@@ -7,8 +7,6 @@ verbs.
 Invariant: the same rng and scenario give the same steps.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.faults.disaster_plan import has_disaster

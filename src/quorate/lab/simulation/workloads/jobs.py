@@ -7,8 +7,6 @@ znodes.
 Invariant: when the faults end, the job must run again; then all processes close it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from contextlib import suppress

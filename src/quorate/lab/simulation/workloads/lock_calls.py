@@ -8,8 +8,6 @@ client cancels when the hold is lost. Other holders call ``acquire`` and ``relea
 Invariant: when the faults end, holders release at once and every waiter must still get its turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

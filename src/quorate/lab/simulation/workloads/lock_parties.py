@@ -3,8 +3,6 @@
 Invariant: when the faults end, every party that still waits gives up.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from quorate.client import OPEN_ACL, AclEntry, Permission

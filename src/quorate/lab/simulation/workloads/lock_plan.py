@@ -7,8 +7,6 @@ an idle client shows little. The rate of steps does not grow with the number of 
 Invariant: the same rng and scenario give the same steps.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.faults.actions import DISASTER

@@ -3,8 +3,6 @@
 ``lock_calls.py`` and ``lock_parties.py`` have the programs; this module starts and cancels them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ Some processes reach only one node, so that they depend on its relay while it is
 Invariant: when the faults end, the replicas must converge; then the value is sealed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -3,8 +3,6 @@
 All bounds are small, so that entries, messages, logs and files are cut in many places.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.consensus.settings import EngineSettings

@@ -3,8 +3,6 @@
 A node keeps every text of the class that it has been started with, as a data directory does.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@ docs/internals/workloads.md describes the verbs.
 Invariant: the same rng and scenario give the same steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Any, Final

@@ -6,8 +6,6 @@ Invariant: when the faults end, callers withdraw the calls that wait for a chang
 completes an upgrade that has started, and sets the objects that cannot be converted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable

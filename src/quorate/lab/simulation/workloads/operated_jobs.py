@@ -5,8 +5,6 @@ Each process also has idle jobs open, so that leaders hand the job over.
 Invariant: when the faults end, the operator resumes the job, and every request must be served.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, suppress
 from typing import Any, Final

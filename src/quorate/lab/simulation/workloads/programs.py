@@ -4,8 +4,6 @@ It starts a process for each client, lets faults hit it and restarts it. Every o
 task of that process, so no step blocks its client's next one, and a dead process skips its steps.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from functools import partial

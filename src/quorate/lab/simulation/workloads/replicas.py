@@ -9,8 +9,6 @@ Invariants of a client:
     * an answer that comes too late changes nothing
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Base class for workloads on complete coordination servers, whose clients connect by TCP."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Programs and checks for counters, followed values, settings, members and inherited ACLs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress

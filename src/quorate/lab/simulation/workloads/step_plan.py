@@ -1,7 +1,5 @@
 """Base class of the plans that draw the steps of a workload's clients."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 from quorate.lab.simulation.scenario import Scenario, Step

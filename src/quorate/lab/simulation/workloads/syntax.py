@@ -9,8 +9,6 @@ The table gives each verb a usage such as ``"ACCOUNT ACCOUNT... think= fail"``:
     name        a flag
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple

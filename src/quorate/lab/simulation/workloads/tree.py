@@ -9,8 +9,6 @@ against a model that shares no code with the tree (``checks/tree_log.py``).
 Invariant: after the faults end, clients start no requests but keep their sessions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final

@@ -6,8 +6,6 @@ each path be searched separately. Paths that were ever ephemeral are left out, b
 without a call; ``checks/client_guarantees.py`` checks those by zxid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 

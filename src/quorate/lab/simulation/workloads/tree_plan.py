@@ -7,8 +7,6 @@ changes no other draw.
 Invariant: the same rng and scenario give the same steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

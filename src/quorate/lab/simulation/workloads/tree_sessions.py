@@ -14,8 +14,6 @@ Invariants:
     * a sleeping or dead client neither reads nor sends
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -24,8 +24,6 @@ A step either controls the client or is a pipeline of requests:
 Invariant: what ``parse_step`` accepts can be sent; what the plan draws, it accepts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from itertools import groupby
 from typing import Final, NamedTuple, TypeAlias

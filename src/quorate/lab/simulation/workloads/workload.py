@@ -7,8 +7,6 @@ coordination servers with clients that speak ZooKeeper's protocol, or a user's o
 Invariant: whatever a workload does is decided by its scenario and the run's rng.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, NamedTuple

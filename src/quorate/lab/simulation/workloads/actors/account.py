@@ -4,8 +4,6 @@ Every change is an *entry*, a number that no other change has, and an account li
 its record shows what has happened, how often, and in which order.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from contextvars import ContextVar

@@ -4,8 +4,6 @@ Invariant: when the faults have ended, every call is answered, and every message
 Then each account is read once more, and all processes drain and exit.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ Invariants:
     * a machine without power answers nothing; once it is back, it answers with a reset
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable

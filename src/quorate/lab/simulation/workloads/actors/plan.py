@@ -7,8 +7,6 @@ would rarely bring together. Some runs have no fault but SIGTERM.
 Invariant: the same rng and scenario give the same steps.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.checks.actors import ACCOUNTS

@@ -1,7 +1,5 @@
 """A process of the ``actors`` workload: the public client, and perhaps the public worker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

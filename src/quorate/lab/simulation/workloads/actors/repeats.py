@@ -4,8 +4,6 @@ A repeat comes at once, while the first may still run, or much later. A fault us
 account's worker in between. Some requests leave delayed messages or named reminders.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS

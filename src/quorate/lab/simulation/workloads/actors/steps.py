@@ -1,7 +1,5 @@
 """Syntax of the ``actors`` workload's steps. docs/internals/workloads.md describes the verbs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.checks.actors import ACCOUNTS, LEGS_MAX

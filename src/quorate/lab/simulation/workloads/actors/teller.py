@@ -1,7 +1,5 @@
 """Turns the steps of the ``actors`` workload into calls, messages and an operator's writes."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Servers, clients, callers, workers and the class's runtime are the production co
 its client's next one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Writes come in bursts on a few znodes, and readers act within those, so that pages meet changes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS

@@ -6,8 +6,6 @@ administrator, a further client that changes the grants and that no step strikes
 Invariant: when the faults end, every mirror must catch up, and a new feed must resume.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

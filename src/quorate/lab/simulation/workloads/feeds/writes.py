@@ -1,7 +1,5 @@
 """The steps that change the tree under a feed, as programs on the public ``Client``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import methodcaller
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The ``audits`` workload: transfers, moves and snapshots together."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS

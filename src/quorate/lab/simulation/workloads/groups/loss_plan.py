@@ -1,7 +1,5 @@
 """The steps of the ``lost-groups`` workload; docs/internals/workloads.md describes them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS, SECOND

@@ -1,7 +1,5 @@
 """Whole groups lose their disks, and an operator does what groups.md#a-lost-group says."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ Clients create znodes, hold locks and move paths meanwhile. No step blocks its c
 writes back, so calls are not checked for one order, as they are in the ``groups`` workload.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace

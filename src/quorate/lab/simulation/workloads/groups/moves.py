@@ -1,7 +1,5 @@
 """The ``moves`` workload: that of ``groups``, while shards with data change their group."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorate.lab.simulation.faults.draft import MS

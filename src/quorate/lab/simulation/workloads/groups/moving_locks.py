@@ -8,8 +8,6 @@ It has the faults and the settings of the ``groups`` workload. Only ``move`` blo
     move GROUP [STALL]             the hand-over's ``finish`` is held up for this long
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """What the clients of one run of the ``groups`` workload share: znodes, addresses and checkers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """An unmodified ZooKeeper client in the ``groups`` workload: one group, no routing and no retry."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """The processes of the ``groups`` workload: clients with their faults, and supervisors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import product

@@ -3,8 +3,6 @@
 Every call goes into the ledger before it is sent, and gets the outcome that the client reports.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ A group that a step adds is not among the first groups, nor are those with highe
 client has an operator beside it, which runs a command again until it succeeds or is refused.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Generates the ``snapshots`` workload's steps: those of ``groups``, with snapshots among them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.lab.simulation.faults.draft import MS

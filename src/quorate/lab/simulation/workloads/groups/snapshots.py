@@ -1,7 +1,5 @@
 """The ``snapshots`` workload: that of ``groups``, with snapshots among its calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from quorate.lab.simulation.faults.draft import MS

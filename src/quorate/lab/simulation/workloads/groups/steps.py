@@ -4,8 +4,6 @@ A short name is a letter and the number of the group that owns the znode.
 docs/internals/workloads.md describes the verbs.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from itertools import count
 from typing import Final

@@ -7,8 +7,6 @@ Invariant: when the faults have ended and all steps have returned, the clients a
 nothing that belongs to a transaction or to its session may be left in the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final
