@@ -29,7 +29,7 @@ from quorate.cluster.steps import Task, random_bytes
 from quorate.errors import DiskFull, RemoteProtocolError, WrongDirectory
 from quorate.protocol.peer import Hello, common_version
 from quorate.replication.incarnations import are_of_one_directory, start_of
-from quorate.replication.log_state import LEVEL_WITH_MARKS
+from quorate.replication.old_levels import LEVEL_WITH_MARKS
 from quorate.storage.identity import Identity
 
 CONTROL_CHANNEL = 255

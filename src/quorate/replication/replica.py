@@ -66,7 +66,6 @@ from quorate.replication.controls import (
 from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.incarnations import era_of, is_closing
-from quorate.replication.log_state import LEVEL_WITH_FLOORS, LEVEL_WITH_MARKS
 from quorate.replication.marks import (
     MARK_EVERY_MS,
     MarkWriter,
@@ -74,6 +73,7 @@ from quorate.replication.marks import (
     is_marks_note,
     last_marks_note,
 )
+from quorate.replication.old_levels import LEVEL_WITH_FLOORS, LEVEL_WITH_MARKS
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated

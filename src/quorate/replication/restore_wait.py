@@ -14,7 +14,8 @@ Invariant: the wait ends only when some node of this era has run for its whole l
 from typing import Final, Protocol
 
 from quorate.replication.batch import encode_sub_batch
-from quorate.replication.log_state import LEVEL_WITH_FLOORS, LEVEL_WITH_RECONCILING, LogState
+from quorate.replication.log_state import LogState
+from quorate.replication.old_levels import LEVEL_WITH_FLOORS, LEVEL_WITH_RECONCILING
 from quorate.replication.zxid_floor import BLIND_STEP, END_OF_WAIT, encode_floor, floor_in
 
 _END: Final = encode_sub_batch(0, 0, 0, END_OF_WAIT)

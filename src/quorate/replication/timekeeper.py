@@ -31,8 +31,9 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Leadership
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import TOLERANCE_MS, Correction, LogClock, agreed_clock
-from quorate.replication.log_state import LEVEL_WITH_DATES, LogState, date_note, level_note
+from quorate.replication.log_state import LogState, date_note, level_note
 from quorate.replication.member_caps import MemberCaps
+from quorate.replication.old_levels import LEVEL_WITH_DATES
 
 ASK_EVERY_MS: Final = 2_000
 FRESH_MS: Final = 5 * ASK_EVERY_MS

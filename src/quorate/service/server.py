@@ -30,11 +30,8 @@ from quorate.protocol.reconciling import Doubt, GroupReport
 from quorate.replication.batch import decode_entry
 from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
 from quorate.replication.health import JUST_STARTED, describe
-from quorate.replication.log_state import (
-    LEVEL_WITH_FLOORS,
-    LEVEL_WITH_RECONCILING,
-    refuse_later_levels,
-)
+from quorate.replication.log_state import refuse_later_levels
+from quorate.replication.old_levels import LEVEL_WITH_FLOORS, LEVEL_WITH_RECONCILING
 from quorate.replication.replica import Replica
 from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.timekeeper import is_for_timekeeper

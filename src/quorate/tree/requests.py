@@ -20,7 +20,7 @@ from quorate.protocol.extensions import COUNTER_MODE, is_own_session
 from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
-from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_IMPORTS
+from quorate.replication.old_levels import LEVEL_WITH_GROUPS, LEVEL_WITH_IMPORTS
 from quorate.tree.access import requests
 from quorate.tree.access.acl import OPEN_ACL, Acl, Entry, InternedAcls, read_acl
 from quorate.tree.cuts import cuts

@@ -30,7 +30,7 @@ from quorate.objects.wire import IMPORT, pack_call
 from quorate.objects.work import set_key
 from quorate.protocol.access import Allowance, Policy, no_policy
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_RUNNERS
+from quorate.replication.old_levels import LEVEL_WITH_RUNNERS
 from quorate.tree.access.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.access.exposures import Exposures
 from quorate.tree.access.gate import Gate

@@ -19,7 +19,7 @@ from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE, is_own_session
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
-from quorate.replication.log_state import (
+from quorate.replication.old_levels import (
     LEVEL_WITH_ACCESS,
     LEVEL_WITH_COUNTERS,
     LEVEL_WITH_EPHEMERALS_MAX,

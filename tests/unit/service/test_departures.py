@@ -5,7 +5,7 @@ import pytest
 from quorate.client.core.access import set_policy
 from quorate.protocol.access import ANY_OLDER, Grant, Policy
 from quorate.protocol.sasl import secrets_of
-from quorate.replication.log_state import LEVEL_WITH_ACCESS
+from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.service import state_machine
 from quorate.service.access.revoked_ephemerals import RevokedEphemerals
 from quorate.tree import tree

@@ -6,7 +6,7 @@ from quorate.client.core import requests
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MAX, COUNTER_MODE, OWN_SESSION_PREFIX
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
-from quorate.replication.log_state import LEVEL_WITH_COUNTERS
+from quorate.replication.old_levels import LEVEL_WITH_COUNTERS
 from quorate.service.monitoring.audit_trail import AuditingTree
 from quorate.tree.store.table import Packing
 from quorate.tree.tree import Tree

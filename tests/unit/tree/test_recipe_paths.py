@@ -5,7 +5,7 @@ import pytest
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.replication.log_state import LEVEL_WITH_RECIPE_PATHS
+from quorate.replication.old_levels import LEVEL_WITH_RECIPE_PATHS
 from quorate.tree.tree import Tree
 
 WRITES = {

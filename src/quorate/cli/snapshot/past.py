@@ -21,7 +21,7 @@ from quorate.node.objects.kept_code import KeptClasses
 from quorate.node.settings.object_settings import parse_classes, parse_skipped_calls
 from quorate.objects.host import Host
 from quorate.recording.rewind import BEGINNING, Base, Rewind, Until, base_of, commit_in
-from quorate.replication.log_state import LEVEL_WITH_RUNNERS
+from quorate.replication.old_levels import LEVEL_WITH_RUNNERS
 from quorate.storage.archive import ARCHIVE_NAME
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.code_folder import CodeFolder

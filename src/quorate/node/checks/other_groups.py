@@ -19,7 +19,7 @@ from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import parse_addresses
 from quorate.protocol.directory import NOWHERE, Directory, from_settings
 from quorate.protocol.shards import ROOT_GROUP
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING
+from quorate.replication.old_levels import LEVEL_WITH_RECONCILING
 from quorate.service.controls import OtherGroup
 from quorate.transports.dialling import dial
 

@@ -10,7 +10,7 @@ Invariants:
 from typing import Final
 
 from quorate.protocol.access import Policy
-from quorate.replication.log_state import LEVEL_WITH_ACCESS
+from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.service.batch import AddIdentities
 from quorate.service.client import Client
 from quorate.service.connections import Connections

@@ -22,7 +22,7 @@ from quorate.protocol.shards import (
     encode_layout,
 )
 from quorate.protocol.zookeeper import encode_event
-from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_RECONCILING
+from quorate.replication.old_levels import LEVEL_WITH_GROUPS, LEVEL_WITH_RECONCILING
 from quorate.service.batch import Found
 from quorate.service.client import Client
 from quorate.service.connections import Connections

@@ -37,7 +37,7 @@ from typing import Final
 from quorate.protocol.connection import FrameKind, FrameList
 from quorate.protocol.extensions import is_own_session
 from quorate.protocol.integers import int32_at
-from quorate.replication.log_state import LEVEL_WITH_REFUSALS
+from quorate.replication.old_levels import LEVEL_WITH_REFUSALS
 from quorate.service.client import Client, RequestHandler
 from quorate.service.limits.growth import Growth, growth_of, takes_hold
 from quorate.service.limits.parking_room import ParkingRoom, is_commit_step

@@ -24,7 +24,7 @@ from quorate.objects.active import ActiveClass
 from quorate.objects.declare import FIRST_BEHAVIOUR, LATEST_BEHAVIOUR
 from quorate.objects.running import Unusable
 from quorate.objects.wire import pack_call
-from quorate.replication.log_state import LEVEL_WITH_AUDITS, LEVEL_WITH_RUNNERS
+from quorate.replication.old_levels import LEVEL_WITH_AUDITS, LEVEL_WITH_RUNNERS
 from quorate.tree.objects import classes
 from quorate.tree.objects.classes import Switch
 from quorate.tree.objects.znodes import UPGRADE

@@ -5,7 +5,7 @@ Exists only on nodes that have classes.
 
 from typing import Final
 
-from quorate.replication.log_state import LEVEL_WITH_OBJECTS
+from quorate.replication.old_levels import LEVEL_WITH_OBJECTS
 from quorate.replication.replica import Replica
 from quorate.service.batch import Run, Wake
 from quorate.service.objects.auditor import DOUBTS, HASHES, OVERDUE, VOTES, Auditor

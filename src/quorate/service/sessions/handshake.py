@@ -24,7 +24,7 @@ from quorate.protocol.handshake import (
     encode_refused,
     parse_connect,
 )
-from quorate.replication.log_state import LEVEL_WITH_ACCESS
+from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.service.access.authenticator import Authenticator
 from quorate.service.availability import Availability
 from quorate.service.batch import Attach, Open

@@ -20,7 +20,7 @@ from quorate.protocol.cache_layout import encode_survey
 from quorate.protocol.jute import INT, LONG, Reader, encode_strings
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_ACCESS
+from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.tree.access import cache_locks
 from quorate.tree.access.acl import READ, WRITE, Entry, is_valid_entry
 from quorate.tree.access.dismissals import change_policy

@@ -21,7 +21,7 @@ from quorate.protocol.cuts import (
 )
 from quorate.protocol.jute import LONG, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
+from quorate.replication.old_levels import LEVEL_WITH_GROUPS, LEVEL_WITH_LONG_CUTS
 from quorate.tree.cuts.shares import COMMON_GAP_FACTOR, ROUND_MS, WAITING_MS
 from quorate.tree.cuts.views import View
 from quorate.tree.groups.teams import team_number

@@ -22,7 +22,7 @@ from quorate.protocol.handshake import PASSWORD_BYTES
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.shards import GROUPS_MAX
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
+from quorate.replication.old_levels import LEVEL_WITH_DISMISSALS
 from quorate.tree.access.acl import READ
 from quorate.tree.access.dismissals import dismiss, key_of
 from quorate.tree.groups.group import Group

@@ -17,7 +17,7 @@ from quorate.protocol.extensions import COUNTER_MAX
 from quorate.protocol.moves import COLLECT, PIN, UNPIN, UNSPREAD, Move, Reshard, encode_counters
 from quorate.protocol.shards import RANGES, is_within
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS
+from quorate.replication.old_levels import LEVEL_WITH_AMENDMENTS
 from quorate.tree.groups import strays
 from quorate.tree.groups.group import Group
 from quorate.tree.paths import parent_of

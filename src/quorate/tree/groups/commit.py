@@ -28,7 +28,7 @@ from quorate.protocol.groups import (
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_ACCESS
+from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.tree.access.acl import READ
 from quorate.tree.access.rights import Rights
 from quorate.tree.cuts import cuts

@@ -21,7 +21,7 @@ from quorate.protocol.groups import SUPERVISOR_SCHEME, TRANSACTION_AGE_MS_MAX, P
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP, ShardMap, encode_map, range_of, read_map
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS
+from quorate.replication.old_levels import LEVEL_WITH_AMENDMENTS
 from quorate.tree.groups.backup import Armed, awaits_others
 from quorate.tree.groups.cut_turns import CutTurns
 from quorate.tree.groups.ledger import EXCLUSIVE, Ledger

@@ -41,7 +41,7 @@ from quorate.protocol.shards import (
     is_within,
 )
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_AMENDMENTS, LEVEL_WITH_BUSY_MOVES
+from quorate.replication.old_levels import LEVEL_WITH_AMENDMENTS, LEVEL_WITH_BUSY_MOVES
 from quorate.tree.access.acl import ADMIN, OPEN_ACL, READ, read_acl
 from quorate.tree.groups import amendments, strays, teams
 from quorate.tree.groups.group import Group, across_shards, is_supervisor, moved, require_supervisor

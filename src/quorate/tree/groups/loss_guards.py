@@ -6,7 +6,7 @@ from quorate.protocol.groups import SPREAD
 from quorate.protocol.jute import Reader
 from quorate.protocol.moves import WAITING, Progress
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING
+from quorate.replication.old_levels import LEVEL_WITH_RECONCILING
 from quorate.tree.groups import hand_over, transfer_in
 from quorate.tree.groups.group import Group, require_supervisor
 from quorate.tree.multi import HandOver, Part, Regroup

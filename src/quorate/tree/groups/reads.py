@@ -9,7 +9,7 @@ from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.reconciling import encode_losses, encode_report, shard_of
 from quorate.protocol.shards import RANGES, ROOT_GROUP, is_within, range_of
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING
+from quorate.replication.old_levels import LEVEL_WITH_RECONCILING
 from quorate.tree import reads
 from quorate.tree.access import cache_locks
 from quorate.tree.access.acl import READ

@@ -27,7 +27,7 @@ from quorate.protocol.reconciling import (
 )
 from quorate.protocol.shards import ShardMap, read_map
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING
+from quorate.replication.old_levels import LEVEL_WITH_RECONCILING
 from quorate.replication.zxid_floor import FLOOR_MAX
 from quorate.tree.groups import hand_over, quota_holds, remapping, roster, strays
 from quorate.tree.groups.backup import NO_SESSION, awaits_others

@@ -27,7 +27,7 @@ from quorate.protocol.shards import (
     roster_path,
 )
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING
+from quorate.replication.old_levels import LEVEL_WITH_RECONCILING
 from quorate.tree.access.acl import OPEN_ACL, Entry, read_acl
 from quorate.tree.groups import strays
 from quorate.tree.groups.group import Group, require_supervisor

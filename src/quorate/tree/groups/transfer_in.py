@@ -22,7 +22,7 @@ from quorate.protocol.moves import (
 )
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_RECONCILING
+from quorate.replication.old_levels import LEVEL_WITH_RECONCILING
 from quorate.tree.groups import adoption, hand_over, strays
 from quorate.tree.groups.group import Group, require_supervisor
 from quorate.tree.groups.moves import Shard

@@ -21,7 +21,7 @@ from quorate.protocol.groups import SPREAD, read_id
 from quorate.protocol.jute import LONG, Reader, encode_buffer
 from quorate.protocol.moves import DATA_HEAD, Slice, encode_slice, read_move, restored_row
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_DISMISSALS
+from quorate.replication.old_levels import LEVEL_WITH_DISMISSALS
 from quorate.tree.changes import ChangeListener
 from quorate.tree.groups import adoption, hand_over
 from quorate.tree.groups.group import Group, require_supervisor

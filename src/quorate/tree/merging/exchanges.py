@@ -17,7 +17,7 @@ from quorate.protocol.jute import LONG, Reader, encode_buffer
 from quorate.protocol.merging import ADD, JOIN, LABEL, LEAVE, SEAL, Delta, read_delta
 from quorate.protocol.merging_rows import Document, Rows
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_MERGING
+from quorate.replication.old_levels import LEVEL_WITH_MERGING
 from quorate.tree.access.acl import READ, WRITE
 from quorate.tree.paths import SYSTEM
 from quorate.tree.refused import Refused

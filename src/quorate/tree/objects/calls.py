@@ -36,7 +36,7 @@ from quorate.objects.wire import (
 from quorate.objects.work import command_key
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_IMPORTS, LEVEL_WITH_ORDER
+from quorate.replication.old_levels import LEVEL_WITH_IMPORTS, LEVEL_WITH_ORDER
 from quorate.tree.access.acl import CREATE, OPEN_ACL, READ, WRITE, Acl, read_acl, resolve_acl
 from quorate.tree.limits.footprint import OBJECT_FACTOR, counted_bytes
 from quorate.tree.limits.reserve import NO_RESERVE

@@ -16,7 +16,7 @@ from quorate.errors import InvariantBroken
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.wire import pack_call
-from quorate.replication.log_state import LEVEL_WITH_RUNNERS
+from quorate.replication.old_levels import LEVEL_WITH_RUNNERS
 from quorate.tree.objects import parked_calls, znodes
 from quorate.tree.state import State
 from quorate.tree.watching.watch_events import EventSink

@@ -27,7 +27,7 @@ from quorate.objects.wire import (
 )
 from quorate.objects.work import waiting_key
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_ORDER
+from quorate.replication.old_levels import LEVEL_WITH_ORDER
 from quorate.tree.access.acl import READ, WRITE
 from quorate.tree.objects.znodes import (
     SEED_SHIFT,

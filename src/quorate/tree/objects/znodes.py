@@ -8,7 +8,7 @@ from typing import Any, Final
 from quorate.objects.shipped_leases import above_floor, withheld_answer
 from quorate.objects.wire import CALL_HEAD, EXACT_BYTES, STATE_BYTES_MAX, pack_call
 from quorate.objects.work import Effect
-from quorate.replication.log_state import LEVEL_WITH_FLOORS
+from quorate.replication.old_levels import LEVEL_WITH_FLOORS
 from quorate.tree.limits.reserve import ACQUIRING, DRAINING, WHOLE_RESERVE, function_of
 from quorate.tree.paths import parent_of
 from quorate.tree.state import State, Transaction, count_child_change

@@ -31,7 +31,7 @@ from quorate.fast_zlib import crc32
 from quorate.protocol.integers import header_at
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import ORDERED_SERIALS
-from quorate.replication.log_state import LEVEL_WITH_GROUPS, LEVEL_WITH_ORDER, LEVEL_WITH_REFUSALS
+from quorate.replication.old_levels import LEVEL_WITH_GROUPS, LEVEL_WITH_ORDER, LEVEL_WITH_REFUSALS
 from quorate.tree.refused import Refused
 from quorate.tree.sessions.results import AUDITED, Result, Results
 from quorate.tree.sessions.sessions import Session

@@ -15,7 +15,7 @@ from quorate.protocol import feeds as wire
 from quorate.protocol.integers import header_at
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, encode_event, encode_reply
-from quorate.replication.log_state import LEVEL_WITH_FEEDS
+from quorate.replication.old_levels import LEVEL_WITH_FEEDS
 from quorate.tree.access.acl import READ
 from quorate.tree.limits.work import REQUEST_WORK
 from quorate.tree.paths import found_above, is_valid_path

@@ -5,7 +5,8 @@ from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.world import World
 from quorate.replication.batch import decode_entry, note_in
-from quorate.replication.log_state import LEVEL_WITH_DATES, LogState
+from quorate.replication.log_state import LogState
+from quorate.replication.old_levels import LEVEL_WITH_DATES
 
 _ROUNDING_US = 2_000
 

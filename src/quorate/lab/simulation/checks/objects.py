@@ -20,7 +20,7 @@ from quorate.objects.interface import interface_of
 from quorate.objects.running import Copy
 from quorate.objects.wire import CALL_HEAD, INACTIVE, OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
 from quorate.protocol.zookeeper import Permission
-from quorate.replication.log_state import LEVEL_WITH_ORDER
+from quorate.replication.old_levels import LEVEL_WITH_ORDER
 from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS, Stock, StockV1
 from quorate.tree.state import State
 from quorate.tree.store.znode import data_of

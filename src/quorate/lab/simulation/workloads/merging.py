@@ -22,7 +22,7 @@ from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.protocol import merging_rows as rows
-from quorate.replication.log_state import LEVEL_WITH_MERGING
+from quorate.replication.old_levels import LEVEL_WITH_MERGING
 from quorate.service.server import ServerSettings
 
 STEPS: Final = PROCESS_STEPS.extended(

@@ -20,7 +20,8 @@ from quorate.objects.classes import register
 from quorate.objects.host import Host as ClassHost
 from quorate.objects.host import Running, run_query
 from quorate.objects.wire import CALL_HEAD
-from quorate.replication.log_state import LEVEL_MAX, LEVEL_WITH_OBJECTS
+from quorate.replication.log_state import LEVEL_MAX
+from quorate.replication.old_levels import LEVEL_WITH_OBJECTS
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run
 from quorate.service.server import CoordinationServer, ServerSettings

@@ -47,7 +47,7 @@ from quorate.objects.classes import register
 from quorate.objects.shipped.counter import Counter
 from quorate.protocol.access import ANY_OLDER, Grant, Policy
 from quorate.protocol.zookeeper import Permission
-from quorate.replication.log_state import LEVEL_WITH_FEEDS
+from quorate.replication.old_levels import LEVEL_WITH_FEEDS
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.tree.tree import Tree
 
