@@ -221,9 +221,6 @@ def _stub(link: ObjectLink, name: bytes, method: Method) -> Callable[..., Any]:
 
     @wraps(method.function.__get__(link))  # bound, so that the signature has no ``self``
     def stub(*args: Any, **kwargs: Any) -> Any:
-        answer = send(name, asked := method.encode(args, kwargs))
-        if answer[:1] == FAILED and (asked := method.plain_fallback(asked, answer, args, kwargs)):
-            answer = send(name, asked)
-        return method.read(answer)
+        return method.read(send(name, method.encode(args, kwargs)))
 
     return stub
