@@ -25,7 +25,13 @@ settings.load_profile("ci")
 # Rewriting the assertions is most of a collection. With bytecode, one worker does it once.
 sys.dont_write_bytecode = False
 
-pytest_plugins = ["support.tiers", "support.alone", "support.failures", "support.hints"]
+pytest_plugins = [
+    "support.tiers",
+    "support.alone",
+    "support.failures",
+    "support.forking",
+    "support.hints",
+]
 
 
 @pytest.fixture

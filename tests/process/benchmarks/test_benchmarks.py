@@ -22,6 +22,7 @@ from support.services import QUICK_JVM
 
 pytestmark = [
     pytest.mark.process,
+    pytest.mark.execs,
     pytest.mark.skipif(shutil.which("cc") is None, reason="no C compiler here: apt install gcc"),
 ]
 

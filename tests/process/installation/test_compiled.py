@@ -140,6 +140,7 @@ def test_an_installed_package_finds_what_was_compiled_beside_it(tmp_path: Path) 
 
 
 @pytest.mark.process
+@pytest.mark.execs
 def test_a_node_says_how_to_be_faster(tmp_path: Path) -> None:
     """Of two nodes, only the one that was installed as sources is told to compile."""
     shutil.copytree(SOURCE, tmp_path / "site")

@@ -14,7 +14,7 @@ from quorate.testing import QuorateServer
 from support.harness import PATIENCE, SOURCE, Cluster, environment, wait_until
 from support.ports import HOST, free_base_port
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.execs]
 SYSTEMS = Path(support.__file__).parent / "systems"
 NEEDS = "needs Linux or macOS; on Windows, run it in WSL or a container"
 

@@ -10,7 +10,7 @@ import pytest
 
 from support.harness import PATIENCE, SOURCE, Cluster
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.execs]
 
 UNSHARE = ["unshare", "--pid", "--fork", "--kill-child"]
 SIGNAL_AT = """

@@ -17,7 +17,7 @@ from support.certificates import client_context
 from support.harness import PATIENCE, SteadyCluster, wait_until
 from support.ports import HOST, free_ports
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.execs]
 
 LARGE = bytes(range(256)) * 2_000
 SMALL_LOG = ["--log-memory", "4MiB", "--snapshot-every", "1GiB"]

@@ -9,7 +9,7 @@ import pytest
 
 from support.harness import PATIENCE, SteadyCluster, environment
 
-pytestmark = [pytest.mark.process, pytest.mark.short]
+pytestmark = [pytest.mark.process, pytest.mark.short, pytest.mark.execs]
 
 LABORATORY = re.compile(r"quorate\.(?:lab|simulation|learn|testing|checking|merging\.calm)\b")
 LIST_MODULES = {"PYTHONVERBOSE": "1"}
