@@ -18,13 +18,13 @@ FULL = ErrorCode.QUOTA_EXCEEDED
 class Capped(Trio):
     """Three servers with these caps, and a client at each."""
 
-    def __init__(self, caps=(CAP, CAP, CAP), levels=(LEVEL_MAX,) * 3, classes=()):
+    def __init__(self, caps=(CAP, CAP, CAP), classes=()):
         self.output = b""
         self.closed = []
         service = ServiceSettings(objects=tuple(map(register, classes)))
         super().__init__(self._collect, settings=ServerSettings(service=service))
-        for server, level, cap in zip(self.servers.values(), levels, caps, strict=True):
-            server.control(SetLimits(level, cap))
+        for server, cap in zip(self.servers.values(), caps, strict=True):
+            server.control(SetLimits(LEVEL_MAX, cap))
         self.now_ms = 1_000
         self.pass_ms(200)
         self.clients = dict(zip(self.servers, self.connect(3), strict=True))

@@ -4,6 +4,7 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Effects, EngineStatistics, Leadership
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotMeta
 from quorate.replication.batch import encode_entry, encode_sub_batch
+from quorate.replication.log_state import LEVEL_MIN
 from quorate.replication.replica import Replica
 from quorate.replication.turn import ReplicaSettings
 from support.contents import contents
@@ -55,9 +56,9 @@ class FakeEngine:
 
 
 class Bench:
-    """A replica on a fake engine, with helpers to deliver what an engine would."""
+    """A replica on a fake engine, with helpers to deliver effects. Its log is at ``level``."""
 
-    def __init__(self, node_id=1, **settings):
+    def __init__(self, node_id=1, level=LEVEL_MIN, **settings):
         self.engine = FakeEngine()
         self.state_machine = Ledger()
         self.replica = Replica(
@@ -67,6 +68,7 @@ class Bench:
             state_machine=self.state_machine,
             settings=ReplicaSettings(**settings),
         )
+        self.replica.log_state.level = level
         self.index = 0
         self.sequence = 0
 

@@ -49,7 +49,7 @@ class Trio:
         self.watch = watch
         self.connections = 0
         now_ms = 0
-        while not self.leader():
+        while not all(it.replica.log_state.level for it in self.servers.values()):
             now_ms += 10 if now_ms % 3 else 7
             for node, server in self.servers.items():
                 if node == 1 or now_ms > 2_000:

@@ -147,9 +147,7 @@ class SimulatedCluster:
         if len(self.groups) > 1:
             servers = tuple(map(self.hosts, self.groups))
             service |= {"group": node.group, "group_servers": servers, "groups_secret": SECRET}
-        settings = ServerSettings(
-            replica=self._replica, service=ServiceSettings(**service), first_level_wait_ms=5_000
-        )
+        settings = ServerSettings(replica=self._replica, service=ServiceSettings(**service))
         members = self.groups[node.group].first_configuration(node)
         return build_server(
             node, *storage, configuration=members, settings=settings, checkers=node.checkers

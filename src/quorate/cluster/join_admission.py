@@ -72,7 +72,7 @@ class JoinAdmission:
         directory, incarnation = _directory(request.get("directory_id")), _incarnation(request)
         level = request.get("level")  # releases without feature levels send none
         level_max, who = level if isinstance(level, int) else 0, f"node {request.get('node_id')}"
-        if reason := self._node.replica.log_state.why_not(level_max, who):
+        if reason := self._node.replica.log_state.why_not_member(level_max, who):
             return response(409, reason)
         member = {key: request.get(key) for key in ("node_id", "address", "role")}
         wants_id = member["node_id"] == ANY_ID and not is_dry_run

@@ -29,7 +29,7 @@ from quorate.cluster.steps import Task, random_bytes
 from quorate.errors import DiskFull, RemoteProtocolError, WrongDirectory
 from quorate.protocol.peer import Hello, common_version
 from quorate.replication.incarnations import are_of_one_directory, start_of
-from quorate.replication.old_levels import LEVEL_WITH_MARKS
+from quorate.replication.log_state import LEVEL_MIN
 from quorate.storage.identity import Identity
 
 CONTROL_CHANNEL = 255
@@ -73,11 +73,6 @@ def early_hello(identity: Identity, address: str) -> Task[Hello]:
         boot_nonce=int.from_bytes((yield from random_bytes(8))) >> 1,
         address=address,
     )
-
-
-def has_marks(hello: Hello) -> bool:
-    """Whether a peer's release knows marks, and the verdict of a dialler."""
-    return hello.level >= LEVEL_WITH_MARKS
 
 
 def encode_verdict(refusal: Refusal | None) -> bytes:
@@ -149,7 +144,8 @@ class PeerChecks:
         """
         refusal = self._refusal_of_node(hello, linked)
         reason = "" if refusal else self._why_not(hello.level, f"node {hello.node_id}")
-        return Refusal(reason, is_final=True) if reason else refusal
+        # A final refusal stops the peer. One upgraded node must not stop a whole older cluster.
+        return Refusal(reason, is_final=hello.level >= LEVEL_MIN) if reason else refusal
 
     def _refusal_of_node(self, hello: Hello, linked: Hello | None) -> Refusal | None:
         own = self.own
@@ -207,7 +203,7 @@ class PeerChecks:
         if objection is not None and (
             objection.is_final or hello.cluster_id != self.own.cluster_id
         ):
-            is_told = objection.is_final and refusal is None and has_marks(hello)
+            is_told = objection.is_final and refusal is None
             answered = DialOutcome.COPY if is_told else DialOutcome.ANOTHER
             return answered, f"{_WRONG_NODE}: {objection.reason}"
         if refusal is not None:

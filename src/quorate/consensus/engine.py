@@ -141,13 +141,9 @@ class ReadBarrier(NamedTuple):
 
 
 class PeerOpened(NamedTuple):
-    """A connection to this peer was established: a hint to probe it now, not at the next timer.
-
-    ``has_marks``: whether its release knows marks.
-    """
+    """A connection to this peer was established: a hint to probe it now, not at a timer."""
 
     peer: int
-    has_marks: bool = True
 
 
 class PeerClosed(NamedTuple):

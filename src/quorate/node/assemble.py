@@ -45,7 +45,6 @@ if TYPE_CHECKING:
     from quorate.node.objects.runners import Keeper
 
 _BOOT_NONCE_BITS = 63
-_FIRST_LEVEL_WAIT_MS = 3_000
 
 
 def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> Hello:
@@ -221,7 +220,6 @@ def _server_settings(
     limits, secret = settings.limits, settings.groups_secret_file
     return ServerSettings(
         engine_name=settings.engine,
-        first_level_wait_ms=_FIRST_LEVEL_WAIT_MS,
         engine=EngineSettings(
             election_timeout_ms=settings.election_timeout_ms,
             heartbeat_ms=settings.heartbeat_ms,

@@ -167,7 +167,6 @@ def _run(
 ) -> int:
     from quorate.node.assemble import open_store  # noqa: PLC0415 - after logging works
     from quorate.node.disk.file_watch import FileWatch  # noqa: PLC0415
-    from quorate.node.disk.floor_guard import lift_floor_guard  # noqa: PLC0415
 
     check_not_retired(disk)
     identity = load_identity(disk)
@@ -218,8 +217,6 @@ def _run(
         with _profiling(settings.profile):
             code = run_loop(work)
         files.check_finally()
-        if code == EXIT_CLEAN:
-            lift_floor_guard(store)  # the snapshot may have come from the leader
         return code
     except _Stopped:
         return EXIT_CLEAN

@@ -22,7 +22,6 @@ class LinkOpened(NamedTuple):
 
     peer: int
     reports: bool = True
-    has_marks: bool = True
     incarnation: int = 0
 
 

@@ -31,13 +31,10 @@ class LogClock:
         now_ms: this node's monotonic clock at the last reading.
         wall_ms: its wall clock then.
         time_ms: the log time.
-        is_slow: whether the log time is slewed to 90 % speed.
     """
 
     def __init__(self) -> None:
         self.now_ms = self.wall_ms = self.time_ms = 0
-        self.is_slow = False
-        self._slowed_ms = 0  # slewed time not yet accounted for, below 10 ms
         self._is_running = False
 
     def tick(self, now_ms: int, wall_ms: int, applied_ms: int) -> None:
@@ -45,9 +42,6 @@ class LogClock:
         passed_ms = now_ms - self.now_ms if self._is_running else 0
         self._is_running = True
         self.now_ms, self.wall_ms = now_ms, wall_ms
-        if self.is_slow:
-            left_out_ms, self._slowed_ms = divmod(self._slowed_ms + passed_ms, 10)
-            passed_ms -= left_out_ms
         self.set(self.time_ms + passed_ms, applied_ms)
 
     def observe(self, now_ms: int) -> None:
@@ -93,13 +87,12 @@ class Correction:
         self._soon_until_ms = now_ms + HOLD_MS
         self._wrong_since_ms: int | None = None
 
-    def is_due(self, error_ms: int | None, now_ms: int, *, may_be_soon: bool = True) -> bool:
+    def is_due(self, error_ms: int | None, now_ms: int) -> bool:
         """Whether to correct the date now.
 
         Args:
             error_ms: the date's distance from the agreed clock; None if the clocks disagree.
             now_ms: monotonic time.
-            may_be_soon: whether the reading is reliable enough for an immediate correction.
         """
         if error_ms is None:
             self._wrong_since_ms = None
@@ -110,7 +103,7 @@ class Correction:
             return False
         if self._wrong_since_ms is None:
             self._wrong_since_ms = now_ms
-        is_soon = may_be_soon and now_ms < self._soon_until_ms
+        is_soon = now_ms < self._soon_until_ms
         if not is_soon and now_ms - self._wrong_since_ms < HOLD_MS:
             return False
         self._soon_until_ms = now_ms

@@ -6,16 +6,16 @@ entry times and through *notes*, control entries that the leader proposes:
     note = kind u8, then  1: level u16, release that raised it, UTF-8     2: offset i64
 
 The *feature level* gates the semantics of entries: apply code tests ``level >= N``, never its
-release or a setting (docs/reference/compatibility.md). At level 0 an entry's time is its date.
-From level 1 the time is monotonic (``log_clock.py``), and the date is the time plus ``offset_ms``.
+release or a setting (docs/internals/wal-format.md). A log begins at level 0, and a leader raises it
+to ``LEVEL_MIN`` before it proposes any other batch. The time is monotonic (``log_clock.py``), and
+the date is the time plus ``offset_ms``.
 
 After a backward correction of less than a minute, the date is frozen until the true date catches
 up, so that timestamps stay ordered. A larger correction steps it back, to avoid a freeze of hours.
 
 Invariants:
     * ``time_ms`` and ``level`` never decrease
-    * at level 0, level and date are 0 and encode to nothing, so snapshots and digests match those
-      of releases without levels
+    * at level 0, level and date are 0 and encode to nothing, as in the snapshots of that level
 """
 
 from collections.abc import Iterable
@@ -26,10 +26,10 @@ from typing import Final
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.errors import InvariantBroken, ReleaseTooOld, RemoteProtocolError
 from quorate.replication.batch import note_in
-from quorate.replication.old_levels import LEVEL_WITH_DATES, LEVEL_WITH_FLOORS
+from quorate.replication.old_levels import LEVEL_WITH_DATES
 
 LEVEL_MAX: Final = 3
-"""The highest level that this release can apply; compatibility.md lists the levels."""
+"""The highest level that this release can apply; wal-format.md lists the levels."""
 
 LEVEL_MIN: Final = 3
 """The lowest level at which a node serves. Entries from below it are only replayed."""
@@ -67,11 +67,11 @@ class LogState:
 
     Attributes:
         time_ms: of the last entry.
-        level: the feature level; 0 while releases without levels may take part.
+        level: the feature level.
         release: the one that raised it.
         offset_ms: the date minus the time.
         still_ms: lower bound of the date.
-        steady_ms: when level 0 ended, and with it the steps of the time; 0 if that is unknown.
+        steady_ms: when level 0 ended, or 0; it is kept for the nodes of 0.3.0, which read it.
         gaps: the newest ranges of zxids that a floor skipped, without their ends.
         wait_ms: the length of the wait after a restore (``restore_wait.py``); 0 once it is over.
         marks: the last note with marks; empty if there was none.
@@ -122,12 +122,12 @@ class LogState:
             "(docs/operations/compatibility.md)"
         )
 
-    def why_not_now(self, level_max: int, who: str) -> str:
-        """Like ``why_not``, for a peer: an earlier release would grant holds during the wait."""
-        if self.wait_ms and level_max < LEVEL_WITH_FLOORS:
+    def why_not_member(self, level_max: int, who: str) -> str:
+        """Like ``why_not``, for another node: the next leader raises the log to ``LEVEL_MIN``."""
+        if level_max < LEVEL_MIN:
             return (
-                f"this cluster was restored and grants no hold yet, which the release of {who} "
-                "does not know: start it again when `quorate status` shows no wait, or upgrade it"
+                f"the release of {who} is older than 0.3.0, and cannot run beside this one: stop "
+                "all nodes, and start them all with this release (docs/operations/compatibility.md)"
             )
         return self.why_not(level_max, who)
 
@@ -180,7 +180,7 @@ class LogState:
     def encode_with_gaps(self) -> bytes:
         """Encode all but the time, for a snapshot. Later releases may only append fields.
 
-        The digest leaves the appended fields out, because earlier releases drop them.
+        The digest leaves the appended fields out, since a release drops the unknown ones.
         """
         gaps = [_GAP.pack(before, after) for before, after in self.gaps]
         more = [bytes([_GAPS_TAG, len(gaps)]), *gaps] if gaps else []

@@ -14,6 +14,7 @@ Invariants:
     * ``applied_index`` rises by one per entry; an entry is applied only after the engine
       delivered it as committed
     * entry times never decrease
+    * a leader proposes no batch before the note that raises the log to ``LEVEL_MIN``
     * the engine accepts every proposal. ``leadership`` does not show a transfer that began in this
       turn, and if that transfer failed, the proposer would wait for a dropped entry for ever
     * messages that must wait for the disk leave only after ``persisted``
@@ -66,6 +67,7 @@ from quorate.replication.controls import (
 from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.incarnations import era_of, is_closing
+from quorate.replication.log_state import LEVEL_MIN
 from quorate.replication.marks import (
     MARK_EVERY_MS,
     MarkWriter,
@@ -73,7 +75,6 @@ from quorate.replication.marks import (
     is_marks_note,
     last_marks_note,
 )
-from quorate.replication.old_levels import LEVEL_WITH_FLOORS, LEVEL_WITH_MARKS
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated
@@ -328,7 +329,7 @@ class Replica(Replicated):
             case LinkOpened():
                 self._linked[event.peer] = event.incarnation
                 self.reporter.opened(event.peer, reports=event.reports)
-                self.engine.step(PeerOpened(event.peer, event.has_marks))
+                self.engine.step(PeerOpened(event.peer))
                 self.timekeeper.forget(event.peer)
                 if event.peer == self.leadership.leader:
                     self._outbox.resend()
@@ -522,6 +523,8 @@ class Replica(Replicated):
 
     def _propose(self) -> None:
         self.timekeeper.clock.observe(self.observed_ms)
+        if self.log_state.level < LEVEL_MIN:
+            self._propose_note()
         wait = self._restore_wait
         if wait is not None and wait.is_floor_due:
             self._queue_floor(wait)
@@ -549,11 +552,14 @@ class Replica(Replicated):
 
     def _keep_time(self) -> None:
         """Send the timekeeper's messages, and propose its note if one is due."""
-        keeper, configuration = self.timekeeper, self.engine.configuration()
-        messages = keeper.messages(configuration)
+        messages = self.timekeeper.messages(self.engine.configuration())
         self._out.sends += [(peer, Channel.NOTICE, data) for peer, data in messages]
-        may_propose = self._takes_batches and self.engine.is_established()
-        if may_propose and (note := keeper.note(self.log_state, configuration)):
+        if self._takes_batches and self.engine.is_established():
+            self._propose_note()
+
+    def _propose_note(self) -> None:
+        keeper = self.timekeeper
+        if note := keeper.note(self.log_state, self.engine.configuration()):
             self.engine.step(Propose(self._proposer.note(keeper.clock.time_ms, note)))
 
     def _write_marks(self) -> None:
@@ -561,7 +567,7 @@ class Replica(Replicated):
         self._marks.due_ms = self._now_ms + MARK_EVERY_MS
         state = self.log_state
         may_propose = self._takes_batches and self.engine.is_established()
-        if may_propose and self._is_raft and state.level >= LEVEL_WITH_MARKS:
+        if may_propose and self._is_raft and state.level >= LEVEL_MIN:
             note = self._marks.note(self.engine.statistics(), state.marks, self.applied_index)
             if note:
                 self.engine.step(Propose(self._proposer.note(self.timekeeper.clock.time_ms, note)))
@@ -809,10 +815,14 @@ class Replica(Replicated):
             level = state.level
             self._take_note(note)
             self.timekeeper.noted()
-            if wait is not None and level < LEVEL_WITH_FLOORS <= state.level:
-                wait.agree_on_floor(state)
-        elif state.level < LEVEL_WITH_FLOORS:  # an earlier release must never apply it
-            self.ask_for_snapshot(index + 1)
+            if level < LEVEL_MIN <= state.level:
+                self._leave_old_levels()
+
+    def _leave_old_levels(self) -> None:
+        if self._restore_wait is not None:
+            self._restore_wait.agree_on_floor(self.log_state)
+        if self._applied.newest_incarnation():  # or no batch came before, as in a new cluster
+            self.ask_for_snapshot()  # so that no later start replays them
 
     def _check_role(self) -> None:
         """Stop a former witness that became a voter or learner: it has no data to serve."""

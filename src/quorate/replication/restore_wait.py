@@ -5,8 +5,8 @@ for up to a session timeout after it stopped. The floor (``zxid_floor.py``) begi
 how long it is. The first leader whose process has run for so long ends it with another entry.
 
 Each node counts on its monotonic clock, from its own start, which was after the old cluster had
-stopped. Log time would not do: at level 0 it follows the wall clock. So a change of leader neither
-shortens nor restarts the wait; only a leader that has restarted begins to count again.
+stopped. So a change of leader neither shortens nor restarts the wait; only a leader that has
+restarted begins to count again.
 
 Invariant: the wait ends only when some node of this era has run for its whole length.
 """
@@ -114,8 +114,8 @@ class RestoreWait:
     def agree_on_floor(self, state: LogState) -> None:
         """Give all nodes one floor, at the note that raises the level to where commands use it.
 
-        A node that has run ``7f81bcd`` since the restore has lost its gaps; only the size of the
-        zxid tells it of one. During the wait no node can have lost them.
+        A snapshot of level 1 may lack the gaps; then only the size of the zxid tells of one. A
+        snapshot from during the wait always has them.
         """
         zxid = self._machine.last_zxid()
         if state.wait_ms:  # the floor came at a level without doubts

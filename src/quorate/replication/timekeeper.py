@@ -6,15 +6,13 @@ The leader polls every two seconds, and each member replies at its next tick:
     reply       ~2 | ~leader's monotonic time, echoed | ~wall clock | ~feature level offered
                 [ | ~cap on data | ~highest feature level that it can apply ]
 
-All numbers are 64 bits, and ``~`` makes them negative. Releases without levels read messages on
-``Channel.NOTICE`` as lists of session ids, which are never negative, so no version negotiation is
-needed. Extra fields and unknown kinds are ignored. Fields in brackets are left out if there is no
-cap (``member_caps.py``) and the level is not held back.
+All numbers are 64 bits, and ``~`` makes them negative, unlike the session ids that also travel on
+``Channel.NOTICE``. Extra fields and unknown kinds are ignored. Fields in brackets are left out if
+there is no cap (``member_caps.py``) and the level is not held back.
 
-The leader raises the feature level once every member has recently reported support for it (an
-absent node might return with an older release), and corrects the date (``log_clock.py``). At level
-0 the entry time *is* the date and must not decrease, so the leader steps the log clock forward or
-slews it to 90 % speed.
+The leader raises the feature level to ``LEVEL_MIN`` without a poll, since no older node is let in.
+It raises it further once every member has recently reported support for that (an absent node might
+return with an older release), and it corrects the date (``log_clock.py``).
 
 This is soft state of one node. A note takes effect when it is applied (``log_state.py``).
 
@@ -30,15 +28,13 @@ from typing import Final, NamedTuple
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Leadership
 from quorate.errors import RemoteProtocolError
-from quorate.replication.log_clock import TOLERANCE_MS, Correction, LogClock, agreed_clock
-from quorate.replication.log_state import LogState, date_note, level_note
+from quorate.replication.log_clock import Correction, LogClock, agreed_clock
+from quorate.replication.log_state import LEVEL_MIN, LogState, date_note, level_note
 from quorate.replication.member_caps import MemberCaps
-from quorate.replication.old_levels import LEVEL_WITH_DATES
 
 ASK_EVERY_MS: Final = 2_000
 FRESH_MS: Final = 5 * ASK_EVERY_MS
 ROUND_TRIP_MS_MAX: Final = 500
-HURRIED_MS: Final = 100
 
 _ASKED, _ANSWERED = ~1, ~2
 _KIND: Final = Struct(">q")
@@ -95,8 +91,6 @@ class Timekeeper:
         self._asked: tuple[int, int] | None = None  # unanswered poll: leader and its timestamp
         self._heard_ms = -FRESH_MS  # when a leader last sent the log time
         self._time_epoch = 0  # of that leader, or in which this node led
-        self._was_slewable = False  # that time was sent at level 0
-        self._set_ms = 0  # the log time to which this leader last set its clock
         self._replies: dict[int, _Reply] = {}
 
     def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
@@ -104,10 +98,6 @@ class Timekeeper:
         self.level_offered = min(level_offered, self._level_max)
         self.caps.own_bytes = data_bytes_max
         self._ask_due_ms = self._note_due_ms = self.clock.now_ms
-
-    def hurry(self) -> None:
-        """Poll again soon: clients wait for the level, and a member may have missed a poll."""
-        self._ask_due_ms = min(self._ask_due_ms, self.clock.now_ms + HURRIED_MS)
 
     # ---- time and leadership -------------------------------------------------------------------
 
@@ -127,26 +117,19 @@ class Timekeeper:
             applied_epoch: of the last one with a time.
         """
         clock = self.clock
-        # The last leader may have been behind the one we heard, or have slewed its clock since.
-        is_unsure = self._was_slewable and state.level >= LEVEL_WITH_DATES
-        if self._time_epoch < applied_epoch or is_unsure:
+        if self._time_epoch < applied_epoch:  # the last leader may be behind the one we heard
             clock.set(state.time_ms, 0)
-        self._time_epoch, self._was_slewable = epoch, False
+        self._time_epoch = epoch
         self._is_leading, self._is_noted = True, False
         self._ask_due_ms = self._note_due_ms = clock.now_ms
         self._correction.begin(clock.now_ms)
         # A new log starts at this node's wall clock; afterwards its time is monotonic.
         clock.set(clock.time_ms if state.time_ms else clock.wall_ms, state.time_ms)
-        self._set_ms = clock.time_ms
 
     def follow(self) -> None:
         """Stop leading, and discard the members' replies."""
-        self._is_leading = self.clock.is_slow = False
+        self._is_leading = False
         self._replies.clear()
-
-    def steady_ms(self, state: LogState) -> int:
-        """On the leader, the log time since which no leader can have stepped it forward."""
-        return self._set_ms if state.level < LEVEL_WITH_DATES else state.steady_ms
 
     # ---- messages ------------------------------------------------------------------------------
 
@@ -192,7 +175,6 @@ class Timekeeper:
             _, stamp, time = _QUESTION.unpack_from(notice)
             clock.follow(~time, state.time_ms)
             self._heard_ms, self._time_epoch = clock.now_ms, leadership.epoch
-            self._was_slewable = state.level < LEVEL_WITH_DATES
             self._asked = (peer, stamp)
             cap_bytes, member = _limits_at(notice, _QUESTION.size)
             self.caps.announced(member, cap_bytes)
@@ -213,7 +195,12 @@ class Timekeeper:
     def note(self, state: LogState, configuration: Configuration) -> bytes:
         """A note to propose now; empty: none. ``noted`` must follow when it is applied."""
         clock = self.clock
-        if not self._is_leading or self._is_noted or clock.now_ms < self._note_due_ms:
+        if not self._is_leading or self._is_noted:
+            return b""
+        if state.level < LEVEL_MIN <= self._level_max:
+            self._is_noted = True
+            return level_note(LEVEL_MIN, self._release)
+        if clock.now_ms < self._note_due_ms:
             return b""
         self._note_due_ms = clock.now_ms + ASK_EVERY_MS
         replies = self._fresh()
@@ -225,11 +212,6 @@ class Timekeeper:
             return level_note(level, self._release)
         clocks = [replies[voter].clock_ms for voter in configuration.voters if voter in replies]
         agreed_ms = agreed_clock(clocks, len(configuration.voters))
-        if state.level < LEVEL_WITH_DATES:
-            is_majority = 2 * len(clocks) > len(configuration.voters)
-            self._set_time(state, agreed_ms, is_majority=is_majority)
-            return b""
-        clock.is_slow = False
         offset_ms = None if agreed_ms is None else agreed_ms + clock.now_ms - clock.time_ms
         error_ms = None if offset_ms is None else offset_ms - state.offset_ms
         if offset_ms is None or not self._correction.is_due(error_ms, clock.now_ms):
@@ -241,22 +223,6 @@ class Timekeeper:
         """A note was applied; perhaps the next one is due."""
         self._is_noted = False
         self._note_due_ms = self.clock.now_ms
-
-    def _set_time(self, state: LogState, agreed_ms: int | None, *, is_majority: bool) -> None:
-        """At level 0, steer the log time towards the wall clocks without moving it back.
-
-        Releases without levels report no clock. Without a majority of reports this node's own clock
-        is used, but only once the error has lasted for ``HOLD_MS``.
-        """
-        clock = self.clock
-        if not is_majority:
-            agreed_ms = clock.wall_ms - clock.now_ms
-        error_ms = None if agreed_ms is None else agreed_ms + clock.now_ms - clock.time_ms
-        is_due = self._correction.is_due(error_ms, clock.now_ms, may_be_soon=is_majority)
-        clock.is_slow = error_ms is not None and error_ms < -TOLERANCE_MS
-        if error_ms is not None and error_ms > 0 and is_due:
-            clock.set(clock.time_ms + error_ms, state.time_ms)
-            self._set_ms = clock.time_ms
 
     def _fresh(self) -> dict[int, _Reply]:
         """The members' recent replies, plus this node's own values."""

@@ -131,7 +131,8 @@ class ReplicaSettings:
             two to three times as long as loading a byte of state. A large factor means slow
             restarts and more log in memory; a small one means frequent snapshots.
         snapshot_retry_ms: delay before retrying a snapshot that did not fit on the disk.
-        level_max: the highest feature level that this node applies (``log_state.py``).
+        level_max: the highest feature level that this node applies (``log_state.py``). A replica
+            with less than ``LEVEL_MIN`` writes no first note, which a lesson leaves out.
         release: name of a release that supports ``level_max``, for messages.
         report_ms: interval between reports on links and disk (``reporter.py``); 0: none.
         election_timeout_ms: the engine's; reports tell of links that are too slow for it.

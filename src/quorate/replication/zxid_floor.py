@@ -11,12 +11,7 @@ Each of these is a sub-batch of node 0:
 
     floor             kind u8 (4), microseconds u64, milliseconds to wait u64
     end of the wait   kind u8 (5)
-    floor of 0.2.0    kind u8 (3), microseconds u64; it changes only the zxid
-
-They need no feature level: earlier releases cannot open a founder's directory until it has a
-snapshot from after the wait (``Identity.awaits_floor``), and no later entry is one of these. Unlike
-a note each has a sub-batch's header, so those releases would meet it only by applying it; a
-snapshot right after it lets a cluster below level 3 go back to them.
+    plain floor       kind u8 (3), microseconds u64; only in stored logs, and without a wait
 
 The skipped zxids are a *gap*. A client that has seen one of them has seen a lost history.
 """
@@ -64,7 +59,7 @@ def encode_floor(wall_ms: int, date_ms: int, wait_ms: int) -> bytes:
 
 
 def floor_in(note: bytes) -> tuple[int, int | None] | None:
-    """The floor in a batch of node 0, and its wait (None: of 0.2.0); None if it is no floor."""
+    """The floor in a batch of node 0, and its wait (None: plain); None if it is no floor."""
     if len(note) == _FLOOR.size and note[0] == _KIND:
         _, floor, wait_ms = _FLOOR.unpack(note)
         return floor, wait_ms

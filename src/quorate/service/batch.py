@@ -149,7 +149,7 @@ class Expire(NamedTuple):
 
 
 class Dismiss(NamedTuple):
-    """Dismisses sessions that the leader of ``epoch`` found without rights; feature level 3."""
+    """Dismisses sessions that the leader of ``epoch`` found without rights."""
 
     epoch: int
     sessions: tuple[int, ...]
@@ -176,7 +176,7 @@ class Ran(NamedTuple):
 
 
 class Found(NamedTuple):
-    """Makes the tree a group, unless it is one already; ``is_lost`` needs feature level 3."""
+    """Makes the tree a group, unless it is one already."""
 
     number: int
     groups: int
@@ -185,7 +185,7 @@ class Found(NamedTuple):
 
 
 class BackupCut(NamedTuple):
-    """The cut of a backup of all groups; any wait but the default needs feature level 3."""
+    """The cut of a backup of all groups."""
 
     number: int
     wait_ms: int = SHORT_WAIT_MS

@@ -9,7 +9,6 @@ from collections import deque
 from typing import Final
 
 from quorate.protocol.extensions import SocketAddress
-from quorate.protocol.handshake import ConnectRequest
 from quorate.protocol.jute import INT
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, Xid, encode_reply
 from quorate.service.access.authenticator import Credentials
@@ -41,7 +40,6 @@ class Connections:
     Attributes:
         clients: by connection.
         handshake_due_ms: of those without a handshake; in connection order, so sorted by deadline.
-        held_handshakes: those that wait for a new cluster's feature level, by connection.
         dirty: the clients that have output.
         has_older_clients: some client of this group has negotiated that it does not route.
         full_before: those that filled their output in the last turn; it was flushed since.
@@ -60,7 +58,6 @@ class Connections:
     ) -> None:
         self.clients: dict[int, Client] = {}
         self.handshake_due_ms: dict[int, int] = {}
-        self.held_handshakes: dict[int, ConnectRequest] = {}
         self.dirty: list[Client] = []
         self.has_older_clients = False
         self.full_before: list[Client] = []
@@ -260,7 +257,6 @@ class Connections:
         )
         del self.clients[client.number]
         self.handshake_due_ms.pop(client.number, None)
-        self.held_handshakes.pop(client.number, None)
         self._paused.pop(client.number, None)
         self.admission.leave()
         self._reconfigurations.forget(client.number)

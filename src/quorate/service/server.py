@@ -30,8 +30,7 @@ from quorate.protocol.reconciling import Doubt, GroupReport
 from quorate.replication.batch import decode_entry
 from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
 from quorate.replication.health import JUST_STARTED, describe
-from quorate.replication.log_state import refuse_later_levels
-from quorate.replication.old_levels import LEVEL_WITH_FLOORS, LEVEL_WITH_RECONCILING
+from quorate.replication.log_state import LEVEL_MIN, refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.timekeeper import is_for_timekeeper
@@ -91,8 +90,6 @@ class ServerSettings:
 
     Attributes:
         engine_name: which consensus engine (``consensus/registry.py``).
-        first_level_wait_ms: how long a new or restored cluster with a leader may wait for its level
-            before it opens sessions for quorate's clients, whose first calls may need that level.
         skips_restore_wait: the directory was restored or recovered with ``--skip-wait``.
     """
 
@@ -100,7 +97,6 @@ class ServerSettings:
     engine: EngineSettings = field(default_factory=EngineSettings)
     replica: ReplicaSettings = field(default_factory=ReplicaSettings)
     service: ServiceSettings = field(default_factory=ServiceSettings)
-    first_level_wait_ms: int = 0
     skips_restore_wait: bool = False
 
 
@@ -184,9 +180,8 @@ class CoordinationServer:
         )
         self._objects: ObjectUpkeep | None = None
         self._why_not_objects = ""
+        self._was_below_level = True  # when the service was last told whether it can serve
         batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
-        self._open_sessions_ms: int | None = None
-        is_new = recovered.snapshot is None and not batches
         if settings.service.objects or settings.service.kept_names:
             self._objects = ObjectUpkeep(
                 node_id, self.service.tree.state, self.service.schedule, settings.service
@@ -234,11 +229,6 @@ class CoordinationServer:
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
         self.replica.tick(now_ms, wall_ms)
-        self._first_level = 1 if is_new else LEVEL_WITH_FLOORS
-        is_restored = self.replica.is_before_floor()
-        self.service.handshakes.awaits_level = settings.first_level_wait_ms > 0 and (
-            is_new or is_restored
-        )
         self._update_cap()
 
     def _may_compare_digests(self) -> bool:
@@ -263,9 +253,8 @@ class CoordinationServer:
         self._now_ms = now_ms
         self._notice_due = True
         self.replica.tick(now_ms, wall_ms)
-        if self._is_disk_full:
+        if self._is_disk_full or self._was_below_level:
             self._update_serving()
-        self._tracker.steady_ms = self.replica.timekeeper.steady_ms(self.replica.log_state)
         self.service.tick(now_ms)
         self._idle_followers.tick(now_ms)
         if self._are_members_due:
@@ -274,31 +263,17 @@ class CoordinationServer:
             self._keep_objects(self._objects)
         if self._is_in_group or self._state.group is not None:
             self._keep_group()
-        if self.service.handshakes.awaits_level:
-            self._await_level()
 
     def _awaits_founding(self) -> bool:
         """Nothing may take a zxid meanwhile, or an empty group would pass for a cluster in use."""
         return self._is_in_group and self._state.group is None and not self._state.zxid
 
-    def _await_level(self) -> None:
-        replica, now_ms = self.replica, self._now_ms
-        replica.timekeeper.hurry()
-        if self._open_sessions_ms is None and replica.leadership.leader != NO_LEADER:
-            self._open_sessions_ms = now_ms + self.settings.first_level_wait_ms
-        is_late = self._open_sessions_ms is not None and now_ms >= self._open_sessions_ms
-        level = min(self._first_level, replica.timekeeper.level_offered)
-        if is_late or replica.log_state.level >= level:
-            self.service.handshakes.release()
-
     def _keep_group(self) -> None:
         member, replica = self.service.group, self.replica
-        if self._state.group is None:
-            replica.timekeeper.hurry()
         member.tick(self._now_ms, has_leader=replica.leadership.leader != NO_LEADER)
         reason = member.why_misplaced()
         if self._state.group is None and replica.leadership.established and not self._is_disk_full:
-            run = member.founding(replica.log_state.level, self._now_ms)
+            run = member.founding(self._now_ms)
             if run is not None:
                 self.service.submissions.add_run(run)
         if reason != self._why_not_group:
@@ -324,8 +299,7 @@ class CoordinationServer:
             return None
         groups, trust = group.shards.groups, group.trust
         is_member = group.number in groups and trust.doubt != Doubt.WRITTEN_OFF
-        is_able = self.replica.log_state.level >= LEVEL_WITH_RECONCILING
-        if not (is_member and is_able and (len(groups) > 1 or trust.doubt or trust.ballot)):
+        if not (is_member and (len(groups) > 1 or trust.doubt or trust.ballot)):
             return None
         return reconciling.report(self._state, group, is_whole=False)
 
@@ -646,6 +620,7 @@ class CoordinationServer:
         """Tell the service whether it can serve, or could serve reads without a leader."""
         has_data = self.configuration().role(self.node_id) in ("voter", "learner")
         may_read = has_data and self.replica.leadership.leader == NO_LEADER
+        self._was_below_level = self._is_below_level()
         self.service.availability.set_serving(self.is_serving(), self._now_ms, may_read=may_read)
 
     # ---- status ---------------------------------------------------------------------------------
@@ -661,7 +636,7 @@ class CoordinationServer:
         or is not yet a member, receives no commits.
         """
         role = self.configuration().role(self.node_id)
-        if role in ("none", "witness") or self._why_not_objects:
+        if role in ("none", "witness") or self._why_not_objects or self._is_below_level():
             return False
         leadership = self.replica.leadership
         if leadership.leader == self.node_id:
@@ -669,6 +644,9 @@ class CoordinationServer:
             is_offering = self._is_disk_full and leadership.epoch == self._established_epoch
             return leadership.established or is_offering
         return leadership.leader != NO_LEADER and not self._lags_on_full_disk()
+
+    def _is_below_level(self) -> bool:
+        return self.replica.log_state.level < LEVEL_MIN
 
     def _lags_on_full_disk(self) -> bool:
         """Whether the disk is full and the cluster commits without this node."""
@@ -708,6 +686,12 @@ class CoordinationServer:
         if leadership.leader != NO_LEADER and self._lags_on_full_disk():
             behind = engine.commit_heard - self.replica.applied_index
             return f"the disk is full, and the others are {behind} entries ahead"
+        if leadership.leader != NO_LEADER:
+            return (
+                f"this node has applied its log up to feature level {self.replica.log_state.level}"
+                f", and serves from level {LEVEL_MIN}; if that lasts, remove feature_level_max on "
+                "the other nodes (docs/operations/compatibility.md)"
+            )
         return f"no leader is known in epoch {engine.epoch}; this node is a {engine.role}"
 
     def why_not_ready(self) -> str:
@@ -720,14 +704,14 @@ class CoordinationServer:
         return describe(node, health.conditions[node]) if node in health.unready else ""
 
     def _awaits_only_leader(self) -> bool:
-        if self._why_not_objects or self.service.group.why_not_serving():
+        if self._why_not_objects or self._is_below_level() or self.service.group.why_not_serving():
             return False
         has_data = self.configuration().role(self.node_id) in ("voter", "learner")
         return has_data and self.replica.leadership.leader in (NO_LEADER, self.node_id)
 
     def why_not_level(self, level_max: int, who: str) -> str:
         """Why a node limited to this feature level cannot take part; empty if it can."""
-        return self.replica.log_state.why_not_now(level_max, who)
+        return self.replica.log_state.why_not_member(level_max, who)
 
     def configuration(self) -> Configuration:
         """The current members, with addresses; ``Turn.configuration`` reports every change."""

@@ -37,8 +37,8 @@ VOTES_NAME = "founding.q"
 _MAGIC = b"QUORIDEN"
 _VERSION = 2
 _VERSION_WITH_FILES_ID = 3  # written only where files and cluster have different ids
-_VERSION_AWAITING_FLOOR = 4  # the same layout; earlier releases refuse it; only 0.2.0 writes it
-_VERSION_AWAITING_WAIT = 5  # in its place, with one more byte: whether the wait is skipped
+_VERSION_TRANSPLANTED = 4  # the same layout; only read
+_VERSION_WITH_WAIT = 5  # transplanted, with one more byte: whether the wait is skipped
 NOT_FOUNDED = bytes(16)
 """Cluster id of a directory whose cluster does not exist yet."""
 FOUNDING_BYTES_MAX = 1 << 16
@@ -65,8 +65,8 @@ class Identity:
         files_id: 16 bytes in the header of every log segment and snapshot of this directory. The
             cluster id, unless the files are older than the cluster: then a digest of what the
             directory was made from, equal on all members that were made from the same.
-        awaits_floor: the directory was restored or recovered, and has no snapshot yet from after
-            the jump of the zxid and its wait. Releases without these must not open it.
+        is_transplanted: a restore or a recovery made the directory (``transplant.py``). Releases
+            up to 0.3.0 clear this mark later.
         skips_wait: the operator has said that the old cluster's leases are over.
     """
 
@@ -78,7 +78,7 @@ class Identity:
     peers: tuple[tuple[int, bytes], ...] = ()
     founding: str = ""
     files_id: bytes = b""
-    awaits_floor: bool = False
+    is_transplanted: bool = False
     skips_wait: bool = False
 
     def __post_init__(self) -> None:
@@ -170,12 +170,12 @@ class Identity:
     def encode(self) -> bytes:
         """Encode in a stable format, with a trailing CRC."""
         founding = self.founding.encode()
-        has_files_id = self.is_restored or not self.is_founded or self.awaits_floor
+        has_files_id = self.is_restored or not self.is_founded or self.is_transplanted
         version = _VERSION_WITH_FILES_ID if has_files_id else _VERSION
         parts = [
             _HEAD.pack(
                 _MAGIC,
-                _VERSION_AWAITING_WAIT if self.awaits_floor else version,
+                _VERSION_WITH_WAIT if self.is_transplanted else version,
                 self.cluster_id,
                 self.directory_id,
                 self.node_id,
@@ -189,7 +189,7 @@ class Identity:
         parts += [_LENGTH.pack(len(founding)), founding]
         if has_files_id:
             parts.append(self.files_id)
-        if self.awaits_floor:
+        if self.is_transplanted:
             parts.append(bytes([self.skips_wait]))
         body = b"".join(parts)
         return body + _CRC.pack(crc32(body))
@@ -212,12 +212,12 @@ class Identity:
         _, version, cluster, directory, node, incarnation, initialised, count = _HEAD.unpack_from(
             body
         )
-        if not _VERSION <= version <= _VERSION_AWAITING_WAIT:
+        if not _VERSION <= version <= _VERSION_WITH_WAIT:
             raise CorruptData(
                 name,
                 8,
                 f"format version {version} where this program knows {_VERSION} to "
-                f"{_VERSION_AWAITING_WAIT}; start the version of quorate that wrote it",
+                f"{_VERSION_WITH_WAIT}; start the version of quorate that wrote it",
             )
         end = _HEAD.size + count * _PEER.size
         peers = tuple(_PEER.iter_unpack(body[_HEAD.size : end]))
@@ -228,11 +228,11 @@ class Identity:
         if version >= _VERSION_WITH_FILES_ID:
             files_id = body[end : end + 16]
             end += 16
-        assert len(body) == end + (version == _VERSION_AWAITING_WAIT)
+        assert len(body) == end + (version == _VERSION_WITH_WAIT)
         return cls(
             *(cluster, node, directory, incarnation, initialised, peers, founding.decode()),
             files_id=files_id,
-            awaits_floor=version >= _VERSION_AWAITING_FLOOR,
+            is_transplanted=version >= _VERSION_TRANSPLANTED,
             skips_wait=any(body[end:]),
         )
 

@@ -420,17 +420,6 @@ class Store:
             damage = Damage(is_hard_state_known=True, reason=reason, is_reverted=True)
             save_marker(self._disk, Marker(damage))
 
-    def note_floor_saved(self) -> None:
-        """Clear ``Identity.awaits_floor``, durably. Any thread.
-
-        Raises:
-            DiskFull, DiskFailed: it may still be set.
-        """
-        with self._identity_lock:
-            identity = replace(self._identity, awaits_floor=False, skips_wait=False)
-            save_identity(self._disk, identity)
-            self._identity = identity
-
     def note_members(self, configuration: bytes) -> None:
         """Save the membership outside the log, in case the log is damaged later.
 

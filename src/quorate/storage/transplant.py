@@ -76,7 +76,7 @@ class Source:
         last = (0, 0) if snapshot is None else (snapshot.index, snapshot.epoch)
         if entries:
             last = max(last, (entries[-1].index, entries[-1].epoch))
-        # Earlier releases write lower numbers, and their founders do not wait for old leases.
+        # The number keeps founders apart whose restores would not wait for old leases.
         text = f"quorate source 3\n{self.cluster_id.hex()} {last} {self.incarnation}\n"
         return sha256(text.encode() + configuration).digest()[:16]
 
@@ -138,7 +138,7 @@ def transplant(disk: Disk, new: NewDirectory, source: Source) -> int:
     identity = load_identity(disk)
     assert identity is not None, "the store made one"
     identity = replace(identity, cluster_id=NOT_FOUNDED, incarnation=source.incarnation)
-    save_identity(disk, replace(identity, awaits_floor=True, skips_wait=new.skips_wait))
+    save_identity(disk, replace(identity, is_transplanted=True, skips_wait=new.skips_wait))
     return last
 
 

@@ -66,7 +66,7 @@ from quorate.tree.store.snapshot import (
     Capture,
 )
 from quorate.tree.store.table import DEFAULT_PACKING, Packing, Table
-from quorate.tree.store.znode import RECIPE_OWNER, Znode, acl_of, has_long_ttl, has_ttl, hash_record
+from quorate.tree.store.znode import RECIPE_OWNER, Znode, acl_of, has_ttl, hash_record
 from quorate.tree.watching.feeds import Feeds, is_feed, renew_ring
 from quorate.tree.watching.watch_events import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
@@ -427,18 +427,6 @@ class Tree:
             for path in (list(self._state.containers) if among is None else among)
             if self._is_reapable(path, time_ms, with_containers=with_containers)
         )
-
-    def is_time_in_doubt(self, path: bytes, steady_for_ms: int) -> bool:
-        """Whether a TTL may only seem to be over, because the log's time has made a step.
-
-        It does so at feature level 0, where a znode's time equals its date. A long TTL is not
-        counted anew, since it might then never end.
-        """
-        znode = self._state.znodes[path]
-        if not isinstance(znode, Znode) or znode.since_ms != znode.mtime:
-            return False
-        owner = znode.ephemeral_owner
-        return has_ttl(owner) and not has_long_ttl(owner) and steady_for_ms <= owner - TTL_OWNER
 
     def reap(self, path: bytes, time_ms: int) -> bool:
         """Delete a znode that ``reapable`` named, if that is still true; else nothing happens."""

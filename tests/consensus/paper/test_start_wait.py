@@ -175,18 +175,6 @@ def test_a_majority_elects_a_leader_as_soon_as_the_wait_is_over():
     assert cluster.leader() != 0
 
 
-def test_a_member_of_an_earlier_release_is_neither_told_nor_awaited():
-    """It would drop the link at a message that it does not know."""
-    cluster = led()
-    restart(cluster, 2)
-    for other in (1, 3):
-        cluster.step(2, PeerOpened(other, has_marks=False))
-        cluster.step(other, PeerOpened(2, has_marks=False))
-    cluster.run(300)
-    assert cluster.nodes[2].state.leader == 1
-    assert not any(isinstance(each, Reminder) for each in cluster.delivered)
-
-
 def ignores_the_setup(patches):
     patches.put(forgetting, "setup_of", lambda _: 0)
 
@@ -199,7 +187,7 @@ def test_a_member_with_another_configuration_does_not_end_the_wait():
     grow(cluster, 4, 3)
     cluster.isolate([1, 2, 3], [4])
     restart(cluster, 2, disk=copy)
-    cluster.step(2, PeerOpened(3, has_marks=False))
+    cluster.nodes[2].state.start_wait.unheard.discard(3)
     cluster.nodes[1].state.leading.progress[2].match_index = 0
     link(cluster, 2, 1)
     assert waits(cluster, 2)

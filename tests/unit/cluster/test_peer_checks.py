@@ -6,6 +6,7 @@ from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal, verdic
 from quorate.errors import WrongDirectory
 from quorate.protocol.peer import Hello
 from quorate.replication.incarnations import closing_incarnation
+from quorate.replication.log_state import LEVEL_MIN, LogState
 from support.mutants import catches
 
 OWN = Hello("cluster", 1, "11" * 16, incarnation=5, boot_nonce=1)
@@ -56,14 +57,16 @@ def test_words_of_a_node_that_is_refused_itself_stop_nobody(hello: Hello) -> Non
     for refusal in (LATER, FOR_EVER):
         assert checks().check_answer(2, hello, refusal, None)[0] is DialOutcome.ANOTHER
     if hello.cluster_id:
-        assert checks().check_answer(2, hello, None, None)[0] is DialOutcome.ANOTHER
+        is_copy = (hello.cluster_id, hello.node_id) == (TWO.cluster_id, 2)
+        expected = DialOutcome.COPY if is_copy else DialOutcome.ANOTHER
+        assert checks().check_answer(2, hello, None, None)[0] is expected
 
 
 def only_hangs_up(patches):
     check_answer = PeerChecks.check_answer
 
-    def silent(self, node_id, hello, *more):
-        return check_answer(self, node_id, hello._replace(level=2), *more)
+    def silent(*given):
+        return DialOutcome.ANOTHER, check_answer(*given)[1]
 
     patches.put(PeerChecks, "check_answer", silent)
 
@@ -73,8 +76,8 @@ def only_hangs_up(patches):
     "change", [{"directory_id": "77" * 16}, {"incarnation": 8}, {"boot_nonce": 3}]
 )
 def test_a_copy_that_is_dialled_gets_the_verdict_that_it_would_get_if_it_dialled(change) -> None:
-    """It may know no current member. An earlier release would not understand it."""
-    hello = TWO._replace(level=3, **change)
+    """It may know no current member."""
+    hello = TWO._replace(**change)
     answered, reason = checks().check_answer(2, hello, None, None)
     assert answered is DialOutcome.COPY
     assert verdict_on(reason) == checks().check(hello, None)
@@ -107,13 +110,27 @@ def test_the_log_knows_an_old_copy_that_nobody_here_met() -> None:
     assert heard == [(2, 9), (2, 10), (3, 9), (4, 9)]
 
 
+@pytest.mark.parametrize("level", range(LEVEL_MIN))
+def test_a_node_from_before_the_lowest_level_gets_no_link_and_keeps_running(level) -> None:
+    """Also at its own level, where a final refusal would stop the cluster that still serves."""
+    state, hello = LogState(), TWO._replace(level=level)
+    state.level = level
+    made = PeerChecks(OWN, lambda *_: None, why_not=state.why_not_member)
+    refusal = made.check(hello, None)
+    assert "stop all nodes, and start them all with this release" in refusal.reason
+    assert not refusal.is_final
+    assert made.check_answer(2, hello, None, None) == (DialOutcome.REFUSED, refusal.reason)
+    assert made.check(TWO._replace(level=LEVEL_MIN), None) is None
+
+
 def test_a_node_whose_release_is_too_old_is_told_to_stop_and_is_at_the_right_address() -> None:
     """It cannot apply what the cluster does; who dials it keeps its address."""
     made = PeerChecks(
-        OWN, lambda *_: None, why_not=lambda level, who: "" if level else f"{who}: too old"
+        OWN, lambda *_: None, why_not=lambda level, who: "" if level > 3 else f"{who}: too old"
     )
-    assert made.check(TWO, None) == Refusal("node 2: too old", is_final=True)
-    assert made.check_answer(2, TWO, None, None) == (DialOutcome.REFUSED, "node 2: too old")
-    newer = TWO._replace(level=1)
+    older = TWO._replace(level=3)
+    assert made.check(older, None) == Refusal("node 2: too old", is_final=True)
+    assert made.check_answer(2, older, None, None) == (DialOutcome.REFUSED, "node 2: too old")
+    newer = TWO._replace(level=4)
     assert made.check(newer, None) is None
     assert made.check_answer(2, newer, None, None) == (DialOutcome.LINKED, "")

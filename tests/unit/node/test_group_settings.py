@@ -53,7 +53,6 @@ def test_flags_and_a_list_in_a_file_mean_the_same(flags, tmp_path):
         ({"groups": "a:1;b:1,A:1"}, "A:1 is in group 1 and in group 2"),
         ({"groups": "127.0.0.1:2181;b:1"}, "this node's address 127.0.0.1:2181 in group 1"),
         ({"groups_secret_file": "missing"}, "--groups-secret-file: the file .*No such file"),
-        ({"feature_level_max": "1"}, "groups need level 2"),
     ],
 )
 def test_a_mistake_is_named(flags, changed, words):

@@ -120,7 +120,6 @@ class FakeStore:
         self.written: list[bytes] = []
         self.abandoned = 0
         self.threads: set[str] = set()
-        self.identity = SimpleNamespace(awaits_floor=False)
 
     def begin_snapshot(self, meta: SnapshotMeta) -> Any:
         assert meta == META

@@ -12,12 +12,13 @@ from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import Leadership
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import HOLD_MS, TOLERANCE_MS
-from quorate.replication.log_state import LogState, level_note
+from quorate.replication.log_state import LEVEL_MIN, LogState
 from quorate.replication.timekeeper import ASK_EVERY_MS, Timekeeper, is_for_timekeeper
 
 DAY_MS = 86_400_000
 STEP_MS = 20
 TRUE_MS = 1_700_000_000_000
+NEXT = LEVEL_MIN + 1
 
 
 def led_by(leader):
@@ -29,11 +30,11 @@ class Nodes:
 
     Attributes:
         ahead_ms: by node, how far its wall clock is ahead of the true time.
-        levels: by node, the highest level it can apply; None: a release that knows of no levels.
+        levels: by node, the highest level it can apply; None: it is stopped.
     """
 
     def __init__(self, count, levels=None, drift_ppm=0):
-        self.levels = levels or dict.fromkeys(range(1, count + 1), 1)
+        self.levels = levels or dict.fromkeys(range(1, count + 1), LEVEL_MIN)
         self.ahead_ms = dict.fromkeys(self.levels, 0)
         self.configuration = Configuration.of(self.levels)
         self.state = LogState()
@@ -46,7 +47,7 @@ class Nodes:
     def make(self, node):
         return Timekeeper(node, self.levels[node] or 0, "0.2")
 
-    def restart(self, node, level=1):
+    def restart(self, node, level=LEVEL_MIN):
         self.levels[node] = level
         self.keepers[node] = self.make(node)
         for keeper in self.keepers.values():
@@ -115,7 +116,7 @@ def test_a_new_cluster_has_the_right_date_at_once(count):
     """And nobody writes a correction for it."""
     nodes = started(count)
     nodes.pass_ms(200)
-    assert nodes.state.level == 1
+    assert nodes.state.level == LEVEL_MIN
     assert abs(nodes.error_ms) <= STEP_MS
     assert nodes.notes == 1
 
@@ -217,108 +218,73 @@ def test_while_a_majority_is_right_the_date_is(seed):
 # ---- the level -----------------------------------------------------------------------------------
 
 
+def test_the_lowest_level_needs_no_answer():
+    """Members that are down cannot hold a new cluster below it."""
+    nodes = started(3, levels={1: LEVEL_MIN, 2: None, 3: None})
+    nodes.pass_ms(STEP_MS)
+    assert nodes.state.level == LEVEL_MIN
+
+
+def test_one_members_setting_holds_a_higher_level_back():
+    """The leader names it; the level rises when it lets go, and never falls."""
+    nodes = started(3, levels=dict.fromkeys((1, 2, 3), NEXT))
+    nodes.keepers[3].set_limits(LEVEL_MIN, 0)
+    nodes.pass_ms(5_000)
+    assert nodes.state.level == LEVEL_MIN
+    assert nodes.keepers[1].held_back_by(nodes.state, (1, 2, 3)) == [3]
+    assert nodes.keepers[1].held_by_setting(nodes.state) == [3]
+    for offered in (NEXT + 1, LEVEL_MIN):
+        nodes.keepers[3].set_limits(offered, 0)
+        nodes.pass_ms(5_000)
+        assert nodes.state.level == NEXT
+        assert nodes.keepers[1].held_by_setting(nodes.state) == []
+
+
 def test_the_level_rises_when_the_last_member_can_apply_it():
     """One by one, and back: nothing happens before all are there."""
-    nodes = started(3, levels={1: None, 2: 1, 3: 1})
+    nodes = started(3, levels={1: LEVEL_MIN, 2: NEXT, 3: NEXT})
     nodes.lead(2)
     nodes.pass_ms(30_000)
-    assert nodes.state.level == 0
+    assert nodes.state.level == LEVEL_MIN
     assert nodes.keepers[2].held_back_by(nodes.state, (1, 2, 3)) == [1]
-    nodes.restart(3, level=None)
-    nodes.restart(1)
-    nodes.pass_ms(30_000)
-    assert nodes.state.level == 0
     nodes.restart(3)
+    nodes.restart(1, NEXT)
+    nodes.pass_ms(30_000)
+    assert nodes.state.level == LEVEL_MIN
+    nodes.restart(3, NEXT)
     nodes.pass_ms(ASK_EVERY_MS + 100)
-    assert (nodes.state.level, nodes.state.release) == (1, "0.2")
+    assert (nodes.state.level, nodes.state.release) == (NEXT, "0.2")
     assert nodes.keepers[2].held_back_by(nodes.state, (1, 2, 3)) == []
 
 
 def test_a_member_that_is_away_holds_the_level_back():
     """It may come back with the release that it had before."""
-    nodes = started(3, levels={1: 1, 2: 1, 3: 0})
+    nodes = started(3, levels={1: NEXT, 2: NEXT, 3: LEVEL_MIN})
     nodes.pass_ms(5_000)
-    nodes.restart(3, level=1)
+    nodes.restart(3, NEXT)
     nodes.levels[3] = None  # it hears nothing: stopped again
     nodes.pass_ms(30_000)
-    assert nodes.state.level == 0
+    assert nodes.state.level == LEVEL_MIN
 
 
 def test_learners_and_witnesses_count_for_the_level_and_not_for_the_date():
     """Whoever is sent entries must be able to apply them; only voters agree on the time."""
-    nodes = started(3, ahead={2: DAY_MS, 3: DAY_MS}, levels={1: 1, 2: 1, 3: 0})
+    nodes = started(3, ahead={2: DAY_MS, 3: DAY_MS}, levels={1: NEXT, 2: NEXT, 3: LEVEL_MIN})
     nodes.configuration = Configuration.of((1,), (2, 3))
     nodes.pass_ms(30_000)
-    assert nodes.state.level == 0
+    assert nodes.state.level == LEVEL_MIN
     assert abs(nodes.error_ms) <= TOLERANCE_MS
-    nodes.restart(3)
+    nodes.restart(3, NEXT)
     nodes.pass_ms(30_000)
-    assert nodes.state.level == 1
+    assert nodes.state.level == NEXT
     assert abs(nodes.error_ms) <= TOLERANCE_MS
-
-
-# ---- while releases are mixed --------------------------------------------------------------------
-
-
-def test_without_the_level_a_late_log_catches_up_with_the_agreed_date():
-    """At once under a new leader that heard a majority."""
-    nodes = started(3, levels={1: 1, 2: 1, 3: None})
-    nodes.state.time_ms = TRUE_MS - DAY_MS
-    nodes.lead(2)
-    nodes.pass_ms(5_000)
-    assert nodes.state.level == 0
-    assert abs(nodes.error_ms) <= TOLERANCE_MS
-
-
-def test_without_the_level_a_leader_among_silent_ones_trusts_its_own_clock_for_once():
-    """As leaders always did; but not for a moment's error."""
-    nodes = started(3, levels={1: 1, 2: None, 3: None})
-    nodes.pass_ms(20_000)
-    nodes.ahead_ms[1] = DAY_MS
-    nodes.pass_ms(HOLD_MS // 2)
-    assert abs(nodes.error_ms) <= TOLERANCE_MS
-    nodes.pass_ms(HOLD_MS)
-    assert abs(nodes.error_ms - DAY_MS) <= TOLERANCE_MS
-
-
-def test_without_the_level_a_date_that_is_ahead_goes_slower_and_never_falls():
-    """Nine seconds in ten; and with the level it is right at once."""
-    nodes = started(3, levels={1: 1, 2: 1, 3: 0})
-    nodes.pass_ms(1_000)
-    nodes.state.time_ms = nodes.time_ms + 60_000
-    last_ms, begin_ms = 0, nodes.now_ms
-    for _ in range(100):
-        nodes.pass_ms(1_000)
-        nodes.write()
-        assert nodes.state.time_ms >= last_ms
-        last_ms = nodes.state.time_ms
-    gained_ms = 60_000 - nodes.error_ms
-    assert gained_ms == pytest.approx((nodes.now_ms - begin_ms) / 10, rel=0.2)
-    nodes.state.time_ms += 400 * DAY_MS
-    nodes.restart(3)
-    nodes.pass_ms(ASK_EVERY_MS + 200)
-    assert nodes.state.level == 1
-    assert abs(nodes.error_ms) <= TOLERANCE_MS
-
-
-def test_a_follower_does_not_lead_with_an_estimate_of_a_slewed_clock():
-    """The level has risen since the last poll, so the time may no longer run ahead."""
-    nodes = started(3, levels={1: 1, 2: 1, 3: None})
-    nodes.pass_ms(5_000)
-    nodes.ahead_ms.update(dict.fromkeys(nodes.levels, -60_000))
-    nodes.pass_ms(2 * ASK_EVERY_MS + ASK_EVERY_MS // 2)
-    assert nodes.keepers[2].clock.time_ms > nodes.time_ms
-    nodes.write()
-    nodes.state.take(level_note(1, "0.2"))
-    nodes.lead(2)
-    assert nodes.time_ms == nodes.state.time_ms
 
 
 # ---- messages ------------------------------------------------------------------------------------
 
 
-def test_releases_without_levels_take_the_messages_for_sessions_that_do_not_exist():
-    """They are rows of negative ids; what they send is never taken for one of ours."""
+def test_the_messages_differ_from_the_session_ids_on_their_channel():
+    """They are rows of negative ids; a list of sessions is never taken for one of ours."""
     nodes = started(2)
     nodes.tick(1)
     ((_, question),) = nodes.keepers[1].messages(nodes.configuration)

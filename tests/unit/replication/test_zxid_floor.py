@@ -79,15 +79,6 @@ def test_the_first_write_of_an_era_is_above_the_clock_on_all_nodes(clients: int)
     assert len({server.replica.digest() for server in servers}) == 1
 
 
-def test_below_level_3_every_node_takes_a_snapshot_after_the_floor() -> None:
-    """An earlier release can then take the directory over without applying the floor."""
-    jobs = []
-    trio = Trio(lambda turn: jobs.append(turn.save_snapshot), incarnation=RESTORED)
-    connect(trio, 1)
-    assert trio.servers[1].replica.log_state.level < 2
-    assert [bool(split_header(job.chunks)[0].gaps) for job in jobs if job] == [True] * 3
-
-
 def test_a_client_that_has_seen_a_skipped_zxid_loses_its_session() -> None:
     """The ends of the gap were seen in this history, so these clients keep theirs."""
     trio = Trio(incarnation=RESTORED)

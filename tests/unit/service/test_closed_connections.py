@@ -103,7 +103,7 @@ def test_without_a_leader_clients_are_let_go_with_that_reason(cluster):
 
 def test_every_reason_is_counted_from_zero():
     """Whatever reason the service gives is on the list, and nothing else is."""
-    text = "".join(path.read_text() for path in Path(service.__file__).parent.glob("*.py"))
+    text = "".join(path.read_text() for path in Path(service.__file__).parent.rglob("*.py"))
     given = re.findall(r"\.(?:close|end)\([^()]*(?:\[\w+\])?, \"([^\"]+)\"[,)]", text)
     assert set(given) == set(REASONS)
 

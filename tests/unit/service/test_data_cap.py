@@ -21,6 +21,7 @@ from quorate.service.controls import SetLimits
 from quorate.service.limits.data_cap import DataCap
 from quorate.service.limits.growth import growth_of
 from quorate.service.service import ClientService
+from quorate.tree.sessions.once import over_cap_form
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.capped_trio import CAP, FULL, Capped
@@ -162,21 +163,6 @@ def test_a_cap_counts_while_its_member_holds_data():
     assert caps.smallest(Configuration.of((1, 2, 3))) == (5, 3)
     assert caps.smallest(Configuration.of((1, 2))) == (9, 1)
     assert caps.smallest(Configuration.of((1, 2, 3), witnesses=(3,))) == (9, 1)
-
-
-def test_one_member_holds_the_feature_level_back():
-    """The leader names it; the level rises when it lets go, and never falls."""
-    trio = Capped(levels=(LEVEL_MAX, LEVEL_MAX, 1))
-    trio.pass_ms(2_200)
-    assert trio.health("feature_level") == [1] * 3
-    assert trio.health("feature_level_held_back_by")[0] == [3]
-    assert trio.health("feature_level_held_by_setting")[0] == [3]
-    for offered in (LEVEL_MAX + 1, 0):
-        trio.servers[3].control(SetLimits(offered, 0))
-        trio.pass_ms(2_400)
-        assert trio.health("feature_level") == [LEVEL_MAX] * 3
-        assert trio.health("feature_level_held_by_setting")[0] == []
-    assert trio.send(wire.create(b"/new"), node=3) == [0]
 
 
 def test_commands_of_objects_stop_by_the_size_of_their_arguments():
@@ -322,7 +308,7 @@ def test_no_request_makes_the_estimate_raise():
         at = draw.randrange(len(body))
         body[at : at + 4] = draw.choice([b"\xff" * 4, bytes(4), draw.randbytes(4), b""])
         frame = wire.Part(part.opcode, bytes(body[: draw.randrange(2 * len(body))])).frame(1)
-        assert [run for _, run in cap.split(frame, None)] == [frame]
+        assert [run for _, run in cap.split(frame, None)] in ([frame], [over_cap_form(frame)])
 
 
 def test_writes_of_clients_that_hang_up_still_count():

@@ -6,8 +6,7 @@ from quorate.protocol.reconciling import Doubt
 from quorate.protocol.zookeeper import OpCode
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.batch import Found
-from quorate.service.controls import SetLimits
-from quorate.service.groups.member import namespace_of
+from quorate.service.groups.member import GroupMember, namespace_of
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.server_trio import WALL_MS, Trio
@@ -46,9 +45,10 @@ class Servers(Trio):
         self.ask(client, wire.Part(OpCode.PREPARE, body))
 
 
-def test_a_group_serves_once_its_leader_has_founded_it():
-    """Below feature level 2 it is not founded, gives no session, and says why."""
-    servers = Servers(level_offered=1)
+def test_a_group_serves_once_its_leader_has_founded_it(monkeypatch):
+    """Until then it gives no session, and says why."""
+    servers = Servers()
+    monkeypatch.setattr(GroupMember, "founding", lambda *_: None)
     servers.pass_ms(1_500)
     servers.connect(3)
     servers.pass_ms(100)
@@ -57,7 +57,7 @@ def test_a_group_serves_once_its_leader_has_founded_it():
         assert "group 2 is not founded yet" in server.health()["why_not_serving"]
         assert server.health()["group"]["founded"] is False
         assert not server.service.tree.sessions
-        server.control(SetLimits(2, 0))
+    monkeypatch.undo()
     servers.pass_ms(2_500)
     servers.connect(3)
     servers.pass_ms(100)
@@ -74,7 +74,7 @@ def test_a_group_serves_once_its_leader_has_founded_it():
 
 def test_a_node_whose_settings_contradict_its_tree_says_so():
     """It is not ready, and a later founding changes nothing."""
-    servers = Servers(level_offered=1)
+    servers = Servers()
     for number in (1, 2):
         servers.first.service.submissions.add_run(Found(number, 2, b"ours"))
     servers.pass_ms(200)

@@ -493,7 +493,7 @@ def test_a_cluster_with_data_can_only_become_the_root_group():
     cluster, old = Cluster(group=2, group_servers=SERVERS, groups_secret=SECRET), Cluster()
     old.connected().ask(zk.create(b"/a").frame(1))
     cluster.service().state_machine.restore(list(old.service().state_machine.snapshot()))
-    assert cluster.service().group.founding(2, 0) is None
+    assert cluster.service().group.founding(0) is None
     assert "has data" in cluster.service().group.why_not_serving()
 
 

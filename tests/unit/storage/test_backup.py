@@ -88,7 +88,7 @@ def test_a_directory_from_a_backup_opens_as_the_new_member_with_the_new_members(
     assert identity is not None
     assert identity.directory_id == NEW.directory_id
     assert identity.incarnation == (1 << 40) + 1
-    assert identity.awaits_floor
+    assert identity.is_transplanted
 
 
 def test_founders_that_an_earlier_release_restored_have_another_source():

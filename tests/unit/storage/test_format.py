@@ -131,7 +131,7 @@ def test_an_identity_is_what_the_document_says():
     assert identity is not None
     founded = replace(identity, founding="1=a:1")
     made = replace(founded, files_id=b"f" * 16)
-    guarded = replace(made, awaits_floor=True)
+    guarded = replace(made, is_transplanted=True)
     for each, version, tail in (
         (founded, 2, b""),
         (made, 3, b"f" * 16),

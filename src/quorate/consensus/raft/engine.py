@@ -322,10 +322,7 @@ def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
         sending.on_peer_opened(state, leading, event.peer)
     # The order matters: a leader has only now forgotten an earlier repair of this peer, and a peer
     # that waits for the greeting would drop a request for its vote.
-    if event.has_marks:
-        forgetting.greet(state, event.peer)
-    elif state.start_wait is not None:
-        start_wait.on_heard(state, state.start_wait, event.peer)
+    forgetting.greet(state, event.peer)
     if leading is None:
         if event.peer == state.leader:
             state.fail_forwarded_reads()  # they may be lost with the old connection: ask again

@@ -19,7 +19,6 @@ from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import parse_addresses
 from quorate.protocol.directory import NOWHERE, Directory, from_settings
 from quorate.protocol.shards import ROOT_GROUP
-from quorate.replication.old_levels import LEVEL_WITH_RECONCILING
 from quorate.service.controls import OtherGroup
 from quorate.transports.dialling import dial
 
@@ -27,8 +26,8 @@ _ASK_SECONDS: Final = 2.0
 _FURTHER_SECONDS: Final = 0.1
 _ANSWER_BYTES_MAX: Final = 1 << 20
 _ONLY_ROOT: Final = (
-    "--empty-data lost is only for group 1 at feature level 3, and needs the addresses of another "
-    "group in --groups (docs/operations/groups.md#a-lost-group)"
+    "--empty-data lost is only for group 1, and needs the addresses of another group in --groups "
+    "(docs/operations/groups.md#a-lost-group)"
 )
 _NAMESPACE: Final = re.compile(rb"\nquorate.groups.namespace=((?:[0-9a-f]{2})+)\n")
 _FACTS: Final = re.compile(rb"\nquorate.groups.map=(\d{1,19})\nquorate.groups.last=(\d{1,3})")
@@ -74,8 +73,7 @@ async def why_not_founded_anew(settings: NodeSettings) -> str:
 
 def _why_not_lost(settings: NodeSettings, answers: list[_Answer]) -> str:
     """The write-off publishes the addresses in its settings, so each must be in its right place."""
-    can_doubt = settings.feature_level_max >= LEVEL_WITH_RECONCILING
-    if settings.group != ROOT_GROUP or not any((settings.groups or ())[1:]) or not can_doubt:
+    if settings.group != ROOT_GROUP or not any((settings.groups or ())[1:]):
         return _ONLY_ROOT
     has_changed = any(each.heard.map_version for each in answers)
     for each in answers:

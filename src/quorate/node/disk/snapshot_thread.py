@@ -32,7 +32,6 @@ from quorate.consensus.engine import LogRead, ReadLog, ReadSnapshot, SnapshotRea
 from quorate.errors import CorruptData, DiskFull
 from quorate.events import SNAPSHOT_GIVEN_UP, SNAPSHOT_STARTED, SNAPSHOT_TAKEN
 from quorate.node.admin.measures import Measures
-from quorate.node.disk.floor_guard import lift_floor_guard
 from quorate.node.disk.log_thread import Post
 from quorate.replication.controls import SnapshotFailed
 from quorate.replication.turn import SnapshotJob
@@ -240,7 +239,6 @@ class SnapshotThread:
             return
         if is_last:
             self._writer = None
-            lift_floor_guard(self._store)
             self._post_safely(self._report, job, size_bytes)
         else:
             self._post_safely(self._written, job)

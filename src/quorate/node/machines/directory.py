@@ -165,7 +165,7 @@ class MachineDirectory:
                 found[int(name[1])] = None
                 with suppress(QuorateError, OSError):
                     own = load_identity(ReadOnlyDisk(path, may_be_used=True))
-                    if own and own.awaits_floor and not own.is_founded:
+                    if own and own.is_transplanted and not own.is_founded:
                         found[int(name[1])] = own
         return found
 

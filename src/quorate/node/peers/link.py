@@ -33,7 +33,6 @@ from quorate.cluster.peer_checks import (
     Refusal,
     decode_verdict,
     encode_verdict,
-    has_marks,
     verdict_on,
 )
 from quorate.cluster.steps import CONNECT_SECONDS
@@ -161,7 +160,7 @@ class PeerLink:
         self.book.worked(str(self.address))
         self._logged.clear()
         LINK_STANDS.log(peer=self.node_id, address=self.address)
-        opened = LinkOpened(self.node_id, hello.reports, has_marks(hello), hello.incarnation)
+        opened = LinkOpened(self.node_id, hello.reports, hello.incarnation)
         self.context.server.control(opened)
         self.context.wake()
 

@@ -21,7 +21,6 @@ _EXAMPLE: Final = "'a1:2181,a2:2181,a3:2181;b1:2181,b2:2181,b3:2181'"
 _SECRET: Final = re.compile(r"[!-~]{32,512}")
 _SECRET_VARIETY_MIN: Final = 8
 _GROUP_ADDRESSES_MAX: Final = 16
-_LEVEL: Final = 2
 
 
 class GroupsSecret:
@@ -127,7 +126,6 @@ def check_group(
     groups: tuple[str, ...] | None,
     secret: GroupsSecret | None,
     own_addresses: Iterable[str],
-    level_max: int,
 ) -> None:
     """Refuse settings that cannot make a group.
 
@@ -150,7 +148,3 @@ def check_group(
                     f"--group is {group}, but --groups has this node's address {address} in group "
                     f"{other}; correct one of them"
                 )
-    if level_max < _LEVEL:
-        raise SettingsError(
-            f"--feature-level-max is {level_max}, but groups need level {_LEVEL}; leave it out"
-        )

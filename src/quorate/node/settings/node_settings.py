@@ -49,7 +49,7 @@ from quorate.node.settings.group_settings import GROUP_SETTINGS, GroupsSecret, c
 from quorate.node.settings.object_settings import OBJECT_SETTINGS, check_retired, check_sources
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import parse_addresses, parse_cluster, parse_size_bytes
-from quorate.replication.log_state import LEVEL_MAX
+from quorate.replication.log_state import LEVEL_MAX, LEVEL_MIN
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
 LOG_FORMATS = ("text", "json")
@@ -184,7 +184,7 @@ SETTINGS: tuple[Setting, ...] = (
         "feature_level_max",
         str(LEVEL_MAX),
         "Keep the cluster's feature level from rising above this, so that nodes can go back to an "
-        "earlier release. It never lowers the level.",
+        f"earlier release. It is at least {LEVEL_MIN}, and never lowers the level.",
     ),
     Setting(
         "reads",
@@ -465,7 +465,6 @@ def complete(
         settings.groups,
         settings.groups_secret_file,
         map(str, (*settings.listen, *settings.tls.client_tls_listen, settings.client_address)),
-        settings.feature_level_max,
     )
     if not listen and not is_embedded:
         raise SettingsError(
@@ -511,6 +510,12 @@ def _check(settings: NodeSettings) -> None:
             f"--heartbeat is {settings.heartbeat_ms}ms and --election-timeout "
             f"{settings.election_timeout_ms}ms; make the heartbeat at most a third of the "
             "timeout, or one lost packet costs a leader"
+        )
+    if settings.feature_level_max < LEVEL_MIN:
+        raise SettingsError(
+            f"--feature-level-max is {settings.feature_level_max}, but this release serves only "
+            f"from level {LEVEL_MIN}: remove the setting on all nodes. The cluster then cannot go "
+            "back to a release before 0.3.0 (docs/operations/compatibility.md)"
         )
     if settings.tick_ms < 1:
         raise SettingsError("--tick must be at least 1ms")

@@ -10,7 +10,6 @@ Invariants:
 from typing import Final
 
 from quorate.protocol.access import Policy
-from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.service.batch import AddIdentities
 from quorate.service.client import Client
 from quorate.service.connections import Connections
@@ -86,7 +85,7 @@ class Departures:
             session = client.session
             if session is not None and not gone.isdisjoint(client.credentials.file_users):
                 self._connections.close(client, _REASON)
-                if self._state.level >= LEVEL_WITH_ACCESS and not client.is_read_only:
+                if not client.is_read_only:
                     run = AddIdentities(session.session_id, client.number, (VOID_PASSWORD,))
                     self._submissions.add_run(run)
 

@@ -22,7 +22,6 @@ from quorate.protocol.shards import (
     encode_layout,
 )
 from quorate.protocol.zookeeper import encode_event
-from quorate.replication.old_levels import LEVEL_WITH_GROUPS, LEVEL_WITH_RECONCILING
 from quorate.service.batch import Found
 from quorate.service.client import Client
 from quorate.service.connections import Connections
@@ -84,7 +83,6 @@ class GroupMember:
             namespace_of(settings.groups_secret),
             settings.is_group_lost,
         )
-        self._level = LEVEL_WITH_RECONCILING if settings.is_group_lost else LEVEL_WITH_GROUPS
         self._tree = tree
         self._connections = connections
         self._found_due_ms = 0
@@ -181,7 +179,7 @@ class GroupMember:
             return f"this cluster has data, so it can become group 1, but not group {number}"
         return (
             f"group {number} is not founded yet, or this node has not yet applied its log; "
-            f"founding takes a leader with the group's settings, and feature level {self._level}"
+            "founding takes a leader with the group's settings"
         )
 
     def _is_lost_but_used(self) -> bool:
@@ -199,10 +197,10 @@ class GroupMember:
         group = self._tree.state.group
         return self._directory if group is None else {**self._directory, **group.directory}
 
-    def founding(self, level: int, now_ms: int) -> Found | None:
+    def founding(self, now_ms: int) -> Found | None:
         """What the leader should submit now."""
         number = self._wanted.number
-        is_due = number > 0 and level >= self._level and now_ms >= self._found_due_ms
+        is_due = number > 0 and now_ms >= self._found_due_ms
         if not is_due or self._is_lost_but_used() or not self._tree.may_become_group(number):
             return None
         self._found_due_ms = now_ms + FOUND_RETRY_MS

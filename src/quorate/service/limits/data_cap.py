@@ -37,7 +37,6 @@ from typing import Final
 from quorate.protocol.connection import FrameKind, FrameList
 from quorate.protocol.extensions import is_own_session
 from quorate.protocol.integers import int32_at
-from quorate.replication.old_levels import LEVEL_WITH_REFUSALS
 from quorate.service.client import Client, RequestHandler
 from quorate.service.limits.growth import Growth, growth_of, takes_hold
 from quorate.service.limits.parking_room import ParkingRoom, is_commit_step
@@ -201,7 +200,7 @@ class DataCap:
                 break
             else:
                 self.refused += 1
-                if self._state.level >= LEVEL_WITH_REFUSALS and (short := over_cap_form(frame)):
+                if short := over_cap_form(frame):
                     logged.append(short)
                 else:
                     size += _flush(logged, runs)

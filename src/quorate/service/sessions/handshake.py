@@ -24,7 +24,6 @@ from quorate.protocol.handshake import (
     encode_refused,
     parse_connect,
 )
-from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.service.access.authenticator import Authenticator
 from quorate.service.availability import Availability
 from quorate.service.batch import Attach, Open
@@ -58,8 +57,6 @@ class Handshakes:
     Attributes:
         changed_timeouts: session timeouts that were not granted as requested, for logs.
         is_skipped: whether a zxid is from before a restore.
-        awaits_level: quorate's own clients get no new session before ``release``. Others need no
-            feature level, and may send requests behind their handshake, which must not linger.
     """
 
     def __init__(
@@ -77,7 +74,6 @@ class Handshakes:
     ) -> None:
         self.changed_timeouts: list[ChangedTimeout] = []
         self.is_skipped: Callable[[int], bool] | None = None
-        self.awaits_level = False
         self.lost_history = LostHistory(settings.sessions_max)
         self._handler = handler
         self._settings = settings
@@ -149,30 +145,15 @@ class Handshakes:
             self._connections.close(client, "the disk is full")
         elif session_id == 0 and not self._has_room(request.password):
             self._connections.close(client, "too many sessions")
-        elif session_id == 0 and self.awaits_level and request.password in _OWN:
-            self._connections.held_handshakes[client.number] = request
         elif session_id == 0 or session_id > self._tree.zxid or session_id in self._tree.sessions:
             self._submit_handshake(client, request)
         else:  # its id is the zxid that opened it, which is applied here: the session has ended
             self.refuse(client)
 
-    def release(self) -> None:
-        """Open the sessions that were held back, and hold back no more."""
-        self.awaits_level = False
-        connections = self._connections
-        held, connections.held_handshakes = connections.held_handshakes, {}
-        for number, request in held.items():
-            client = connections.clients[number]
-            if client.outstanding_bytes:  # the cap on data has not counted them meanwhile
-                connections.close_malformed(client, "requests before the reply to its handshake")
-            else:
-                self._connect_through_log(client, request)
-
     def _has_room(self, password: bytes) -> bool:
         """Only supervisors use up their reserve: handshakes on their way can pass the limit too."""
         sessions = self._tree.sessions
-        held = len(self._connections.held_handshakes)
-        excess = len(sessions) + held - self._settings.sessions_max
+        excess = len(sessions) - self._settings.sessions_max
         if excess < 0 or password != OWN_SUPERVISOR:
             return excess < 0
         newest = islice(reversed(sessions.values()), excess)
@@ -203,7 +184,7 @@ class Handshakes:
 
     def _has_sasl_login(self, session_id: int) -> bool:
         session = self._tree.sessions.get(session_id)
-        if session is None or self._tree.state.level < LEVEL_WITH_ACCESS:
+        if session is None:
             return False
         return any(scheme == "sasl" for scheme, _ in session.identities)
 

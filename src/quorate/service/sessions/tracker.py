@@ -40,14 +40,9 @@ _CHECKS_PER_MS: Final = 10
 
 
 class SessionTracker:
-    """Tracks session activity, as follower or as leader.
-
-    Attributes:
-        steady_ms: the log's time has made no step since then (``Tree.is_time_in_doubt``).
-    """
+    """Tracks session activity, as follower or as leader."""
 
     def __init__(self, settings: ServiceSettings) -> None:
-        self.steady_ms = 0
         self._settings = settings
         self._clock = SessionClock(settings.clock_bucket_ms)
         self._revoked = RevokedEphemerals()
@@ -246,7 +241,6 @@ class SessionTracker:
             self._reap_due_ms = now_ms + settings.reap_interval_ms
         time_ms = self._log_now_ms()
         paths = tree.reapable(time_ms, with_containers=with_containers, among=paths)
-        paths = [it for it in paths if not tree.is_time_in_doubt(it, time_ms - self.steady_ms)]
         idle_ms = self._listened_ms - self._log_time_at_ms
         is_stale = not self._log_time_ms or idle_ms >= settings.reap_interval_ms
         if paths or (is_stale and tree.has_ttl()):

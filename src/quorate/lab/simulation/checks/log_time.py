@@ -6,7 +6,6 @@ from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.world import World
 from quorate.replication.batch import decode_entry, note_in
 from quorate.replication.log_state import LogState
-from quorate.replication.old_levels import LEVEL_WITH_DATES
 
 _ROUNDING_US = 2_000
 
@@ -34,7 +33,7 @@ class LogTimeChecker:
         """An entry with a time is delivered for the first time."""
         state, time_ms = self._state, decode_entry(entry.payload)[0]
         true_us = self._proposed_us.get((entry.epoch, time_ms))
-        if state.level >= LEVEL_WITH_DATES and true_us is not None and self._last_us is not None:
+        if true_us is not None and self._last_us is not None:
             self.log_time_never_runs_ahead(entry, time_ms - state.time_ms, true_us - self._last_us)
         state.time_ms, self._last_us, self._last_epoch = time_ms, true_us, entry.epoch
         if note := note_in(entry.payload):

@@ -22,7 +22,6 @@ from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.protocol import merging_rows as rows
-from quorate.replication.old_levels import LEVEL_WITH_MERGING
 from quorate.service.server import ServerSettings
 
 STEPS: Final = PROCESS_STEPS.extended(
@@ -113,7 +112,7 @@ class MergingWorkload(ProgramWorkload):
         replica, uses = process.client.merging(PATH, Tally), self.checker.uses
         number, process.on_enter = len(uses), observe
         while True:
-            with suppress(*CALL_ERRORS):  # a simulated node serves before the feature level rises
+            with suppress(*CALL_ERRORS):
                 await replica.open()
                 return
             await sleep(200 * MS)
@@ -188,8 +187,7 @@ class MergingWorkload(ProgramWorkload):
     @liveness("documentation: merging values")
     def merging_values_converge(self) -> str | None:
         """Once faults stop, every replica shows the committed state, and a seal ends them all."""
-        is_refused = self._is_held_below(self._cluster, LEVEL_WITH_MERGING) and super().is_settled()
-        return None if is_refused or self.is_settled() else self._describe_overdue()
+        return None if self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:
         uses = [f"{use}: {use.core.stage.value}, {use.state}" for use in self._living()]

@@ -15,7 +15,6 @@ from quorate.lab.simulation.checks.locks import LockChecker
 from quorate.lab.simulation.faults.disaster_plan import TIMEOUT_MAX_MS, has_disaster
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS, ClientProcess
-from quorate.lab.simulation.model.cluster import VirtualCluster
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.scenario import Step
@@ -155,15 +154,6 @@ class ProgramWorkload(ServerWorkload):
     def _limited(self, duration_us: int) -> int:
         """The duration, cut off at the end of the faults."""
         return max(0, min(duration_us, self._scenario.duration_us - self._world.now_us))
-
-    def _is_held_below(self, cluster: VirtualCluster, level: int) -> bool:
-        """Whether a member that is gone for good keeps the feature level below this one."""
-        running = {host.node_id for host in cluster.living()}
-        return all(
-            host.replica.log_state.level < level
-            and not running.issuperset(host.core.configuration().members)
-            for host in cluster.members()
-        )
 
     def is_settled(self) -> bool:
         """Whether the replicas are equal."""

@@ -47,7 +47,6 @@ from quorate.objects.classes import register
 from quorate.objects.shipped.counter import Counter
 from quorate.protocol.access import ANY_OLDER, Grant, Policy
 from quorate.protocol.zookeeper import Permission
-from quorate.replication.old_levels import LEVEL_WITH_FEEDS
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.tree.tree import Tree
 
@@ -259,8 +258,6 @@ class FeedsWorkload(ProgramWorkload):
             await sleep(_RETRY_US)
 
     def _unfinished(self) -> Iterator[str]:
-        if any(self._is_held_below(each, LEVEL_WITH_FEEDS) for each in self._clusters):
-            return
         if self._probe is None or not self._probe.done():
             yield "no feed has resumed without a reset"
         for readers in self._readers.values():

@@ -59,7 +59,7 @@ class GroupsWorkload(ServerWorkload):
         self._early: list[Callable[[], None]] | None = []  # steps that wait for the first client
         self._first_fault_us = min((each.at_us for each in stage.scenario.actions), default=None)
         self._counted: set[tuple[object, ...]] = set()
-        for cluster in stage.clusters:  # founding needs a feature level, and that every member
+        for cluster in stage.clusters:  # no disk is lost before the set-up is done
             cluster.needs_all_nodes = lambda: self._early is not None or self.replaces_disks
         stage.world.after(0, self._sample)
         stage.world.after(0, partial(self._clients[0].when_alive, self._set_up))
