@@ -16,8 +16,9 @@ from typing import Any
 
 import quorate
 from quorate.objects.shipped import Counter
-from released.commands import run
+from released.commands import printed, run
 from released.offered import Facts
+from released.stored import SUPER
 from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import HOST, free_ports
 
@@ -47,12 +48,20 @@ _COMMANDS = (
     *("shell call /counter Counter.add 2", "shell get /counter", "check {violation}"),
     *("snapshot status {backup}", "replay {recording} --objects {objects}"),
     *("serve --check --id 1 {addresses}", "simulate replay {scenario}", "cluster wait"),
+    *("log find {data} /counter", "snapshot rewind --log {data} --until {index} --to {rewound}"),
+    *("import --from-backup {backup} --path /counter --to {servers}/old --dry-run",),
+    *("access user add ann {superuser}",),
+    *("access user rotate ann {superuser}", "access user rotate ann --finish {superuser}"),
+    *("access grant /ann sasl:ann --quota 1MiB,100 {superuser}", "access show {superuser}"),
+    *("access revoke /ann sasl:ann {superuser}", "access user remove ann {superuser}"),
+    *("access enable --dry-run {superuser}",),
 )
 _FAILING = (
     *("shell get /missing", "shell sing", "shell call /counter nothing", "cluster promote 9"),
     *("cluster add nonsense", "check {violation}", "check {scenario}", "log verify {recording}"),
     *("snapshot status {history}", "replay {history}", "simulate replay {history}", "lock /a"),
-    *("serve --check --id 1 {addresses} --tick never",),
+    *("serve --check --id 1 {addresses} --tick never", "access show", "log find {history} /"),
+    *("access revoke /ann sasl:nobody {superuser}", "import --from-backup {history} --path /"),
 )
 _HISTORY = """{"type": "invoke", "process": 0, "function": "write", "value": 1}
 {"type": "ok", "process": 0, "function": "write"}
@@ -72,7 +81,7 @@ _KINDS = {str: "text", bool: "bool", int: "number", float: "number", type(None):
 
 def answers(directory: Path) -> dict[str, Facts]:
     """Start three nodes in an empty directory, and ask each question once."""
-    options = ["--log-format", "json", "--objects", _OBJECTS]
+    options = ["--log-format", "json", "--objects", _OBJECTS, "--super-digest", SUPER]
     with Cluster(directory, 3, [*options, "--four-letter-words", "*"]) as cluster:
         cluster.nodes[1].options += ["--record", str(directory / "recording")]
         cluster.start()
@@ -127,7 +136,7 @@ def _of_nodes(cluster: Cluster) -> dict[str, Facts]:
 def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
     admin = ",".join(f"{HOST}:{node.admin_port}" for node in cluster.nodes.values())
     environ = {"QUORATE_SERVERS": cluster.servers, "QUORATE_ADMIN": admin}
-    places = {name: directory / name for name in ("data", "backup", "recording")}
+    places = {name: directory / name for name in ("data", "backup", "recording", "rewound")}
     for name, text in {"history": _HISTORY, "violation": _VIOLATION, "scenario": _SCENARIO}.items():
         places[name] = directory / name
         places[name].write_text(text)
@@ -143,6 +152,8 @@ def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
     fields = places | {
         "servers": cluster.servers,
         "objects": _OBJECTS,
+        "index": printed(f"log inspect {places['data']}")["log"]["last_index"] - 1,
+        "superuser": "--auth super:test",
         "addresses": f"--data {directory / 'new'} --listen {listen} --cluster 1={peer}",
     }
     found: dict[str, Facts] = {}

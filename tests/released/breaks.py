@@ -18,6 +18,7 @@ _REMEDIES = {
     "pytest": "keep the fixture, marker or option under its old name as well",
     "metrics": "export it under the old name and labels as well",
     "events": "keep the event's name and fields, or name it in CHANGELOG.md (events.md)",
+    "spans": "keep the name: dashboards and alerts search for it",
     "models": "keep the name in the catalogue of models",
     "faults": "keep the name: users store scenario files that contain it",
     "lessons": "accept the old name of the lesson as well",

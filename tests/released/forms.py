@@ -15,21 +15,27 @@ from msgspec import msgpack
 from quorate.client.core.actors import wire
 from quorate.machines import meeting, records
 from quorate.protocol import (
+    access,
     actor_layout,
     actor_records,
+    cache_layout,
     cuts,
     extensions,
+    feeds,
     groups,
     job_record,
+    lock_grants,
     merging,
     merging_rows,
     moves,
+    reconciling,
     shards,
 )
 from quorate.protocol.directory import Servers
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.replication.report import Report, decode_report, encode_report
+from quorate.replication.tolerance import Verdict, Weakness
 
 
 class Form(NamedTuple):
@@ -37,14 +43,14 @@ class Form(NamedTuple):
 
     Attributes:
         may_grow: it is JSON whose readers ignore unknown keys.
-        as_released: drops from today's bytes the trailing fields that releases' readers ignore.
+        is_sent: if not, only releases before 0.3.0 send it, and it is not recorded any more.
     """
 
     value: Any
     encode: Callable[[Any], bytes]
     decode: Callable[[bytes], Any]
     may_grow: bool = False
-    as_released: Callable[[bytes], bytes] = bytes
+    is_sent: bool = True
 
 
 def _jute(value: Any, encode: Callable[[Any], bytes], read: Callable[[Reader], Any]) -> Form:
@@ -57,17 +63,6 @@ def _of_actor(value: Any) -> Form:
 
 def _frame(value: Any) -> Form:
     return Form(value, msgpack.encode, partial(msgpack.decode, type=wire.Frame))
-
-
-def _without_lock(data: bytes) -> bytes:
-    """``test_mixed_workers.py`` shows that real workers of d4f4c14a ignore the later fields."""
-    ask = msgpack.decode(data)
-    ask[1 + wire.Ask.__struct_fields__.index("joint")].pop()
-    return msgpack.encode(ask[: 1 + wire.Ask.__struct_fields__.index("receipt")])
-
-
-def _without_level(data: bytes) -> bytes:
-    return msgpack.encode(msgpack.decode(data)[: 1 + wire.Proof.__struct_fields__.index("level")])
 
 
 def _of_machine(value: Any) -> Form:
@@ -95,6 +90,23 @@ _PLAN = records.Plan(
     "origin", 3, {"a1": _MACHINE}, {2: _GROUP}, [1, 2], 4, 7, 1, ["db2"], ["c3"], ["why"], "file"
 )
 _REPLICA = records.Replica(4, "why", records.Lead(8, [1, 4], [5], True, [4, 5], [4]))
+_NAMED = actor_records.Reminder(9_000, 500, asked=b"pay \x91\x05")
+_LOCKED = wire.Joint(b"joint", (8_000, "id"), "/hold", 600, [_BOB], [_BOB], wire.Lock.SHARED)
+_FAILURE = job_record.Failure(1_003, "why", "jobs.py:12 in work")
+_RETRY = _RUN._replace(attempt=2, cause=job_record.RETRY)
+_POLICY = access.Policy(
+    7,
+    True,
+    {"ann": [(b"old", b"hash"), (b"new", b"hash")]},
+    [access.Grant(b"/a", "ip", "10.0.0.0/8", 1), access.Grant(b"/b", "sasl", "ann", 31)],
+    {b"/b": access.Allowance(1 << 33, access.UNLIMITED)},
+)
+_LOSS = reconciling.Loss(8_000, "why", [b"/a"])
+_DETAILS = reconciling.Details(_MAP, _MAP, 3, {b"/placed": (2, b"acl")}, [_LOSS])
+_GROUP_REPORT = reconciling.GroupReport(
+    1, b"namespace", (4, 5), (4, 6), 9, 3, True, False, True, _DETAILS, policy_version=7
+)
+_VERDICT = Verdict(1, (Weakness("absent", (3,), "why"),))
 _KEYS = ("", "ann", "bob", "名前")
 
 FORMS = {
@@ -150,14 +162,64 @@ FORMS = {
     "actor hello": _frame(wire.Hello(1, "caller", b"nonce")),
     "actor proof": _frame(
         wire.Proof(b"nonce", wire.digest(b"secret", b"role", "a:1", b"1", b"2"))
-    )._replace(as_released=_without_level),
+    )._replace(is_sent=False),
     "actor ask": _frame(
         wire.Ask("id", 8_000, _ANN, b"pay \x90", False, _JOINT, 2, 3, 4, 5, True)
-    )._replace(as_released=_without_lock),
+    )._replace(is_sent=False),
     "actor over": _frame(wire.Over(_ANN, b"joint", wire.Ending.ABORTED)),
     "actor heard": _frame(wire.Heard(3, True)),
     "actor reply": _frame(wire.Reply(2, wire.Status.AGAIN, b"answer", [_CHANGE], b"doom", [6])),
     "actor behind": _frame(wire.Behind(_ANN, b"joint", [(_BOB, (8_000, "id"))])),
+    "actor proof of a worker": _frame(
+        wire.Proof(b"nonce", wire.digest(b"secret", b"role", "a:1", b"1", b"2"), 1)
+    ),
+    "actor ask with a key and a trace": _frame(
+        wire.Ask("id", 8_000, _ANN, b"pay \x90", False, _LOCKED, 2, 3, 4, 5, True, b"r" * 16, b"t")
+    ),
+    "actor record with a named reminder": _of_actor(
+        actor_records.Record(_STATE, reminders={"order 1": _NAMED})
+    ),
+    "actor letter with a delay and a trace": Form(
+        actor_records.Letter("id", b"pay \x90", 8_000, name="order 1", due_ms=9_000),
+        partial(actor_records.encode_letter, trace=b"traceparent"),
+        partial(actor_records.decode, kind=actor_records.Letter),
+    ),
+    "actor receipt": _of_actor(actor_records.Receipt(b"fingerprint", b"answer")),
+    "actor trial with a key": _of_actor(actor_records.Trial(_LETTER, fingerprint=b"fingerprint")),
+    "job record with a history": Form(
+        _JOB._replace(
+            last=_RETRY,
+            error=_FAILURE,
+            unknown=6,
+            retry_ms=3_000,
+            history=(job_record.Entry(_RUN, _FAILURE),),
+            is_command=True,
+        ),
+        job_record.encode,
+        job_record.decode,
+        may_grow=True,
+    ),
+    "report of a leader": Form(
+        Report("", (2, 3), (), 8, _VERDICT, "0.3.0", ((3, "lagging"),)),
+        encode_report,
+        decode_report,
+    ),
+    "access policy": _jute(_POLICY, access.encode_policy, access.read_policy),
+    "access sessions": _jute(
+        [access.SessionRow(0x11, (("sasl", "ann"),), True, [b"/b/lock/1"])],
+        lambda rows: len(rows).to_bytes(4) + b"".join(map(access.encode_session_row, rows)),
+        access.read_session_rows,
+    ),
+    "cache survey": _jute(
+        cache_layout.Survey(b"/lock", True, False, [b"/other"]),
+        cache_layout.encode_survey,
+        cache_layout.read_survey,
+    ),
+    "lock ruling": Form(
+        lock_grants.Ruling(lock_grants.GRANTED, "name"),
+        lambda value: lock_grants.encode_ruling(value.verdict, value.name.encode()),
+        partial(lock_grants.parse_ruling, at=0),
+    ),
     "machine card": _of_machine(
         meeting.Card(_MACHINE, meeting.Founding({"db1": "a:1"}, [1, 2], 3, "file"), _PLAN, True)
     ),
@@ -167,15 +229,29 @@ FORMS = {
 
 AGREED = {
     "groups layout": shards.encode_layout(_LAYOUT),
+    "groups report": reconciling.encode_report(_GROUP_REPORT, is_whole=True),
     "groups ranges": bytes(shards.range_of(key.encode()) for key in _KEYS),
     "cut": cuts.encode_cut(9, 50),
     "read in a view": cuts.encode_in_view(9, 4, b"body"),
     "actor partitions": bytes(actor_layout.partition_of(key, 64) for key in _KEYS),
     "actor owners": "".join(actor_layout.owners_of("Account", [("a", 1), ("b", 1)], 64)).encode(),
     "actor alarm": _ANN.alarm(9_000).encode(),
+    "actor delayed message": _ANN.mail(9_000).encode(),
+    "actor receipt path": _ANN.receipt("9f86").encode(),
+    "job orders": " ".join(job_record.ORDERS).encode(),
+    "cache lock": cache_layout.lock_below(b"/team", cache_layout.common_lock(b"/team/a")),
+    "feed question": feeds.QUESTION.pack(1, 2, feeds.CLOSING, b"s" * feeds.SCOPE_BYTES, 77),
+    "feed page": feeds.PAGE_HEAD.pack(1, 2, 0, feeds.NO_SCOPE, 77) + feeds.ENTRY_HEAD.pack(7, 2, 3),
+    "feed flags": bytes(
+        [feeds.LIVE, feeds.LOADING, feeds.FIRST, feeds.LAST, feeds.BEHIND, feeds.NOT_STARTED]
+    ),
+    "own events": feeds.FEED_EVENT.to_bytes(2) + lock_grants.VERDICT_EVENT.to_bytes(2),
     **{
         f"{kind.__name__} {member.name}": member.to_bytes(4, signed=True)
-        for kind in (OpCode, ErrorCode, groups.Presence, wire.Status, wire.Ending)
+        for kind in (
+            *(OpCode, ErrorCode, groups.Presence, wire.Status, wire.Ending),
+            *(access.Question, access.Exposure, reconciling.Doubt, reconciling.Step),
+        )
         for member in kind
     },
 }

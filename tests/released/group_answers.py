@@ -14,13 +14,17 @@ from released.offered import Facts
 from released.stored_application import CLASSES, copy_club, hosting, imported_club, write_part
 from support.dying_client import die_before, place_accounts
 from support.groups import Groups
-from support.harness import Node
+from support.harness import Node, run_quorate
 from support.machines import Machines
 from support.ports import HOST
 
 _COMMANDS = {
     "jobs /app": 1,  # its last run has failed
+    "jobs history /app/moved/job": 0,
+    "jobs pause /app/moved/job": 0,
+    "jobs resume /app/moved/job": 0,
     "actors list": 0,
+    "actors keys Patron": 0,
     "actors show Patron app-ann": 0,
     "actors show Patron app-bob": 0,
     "actors show Patron app-cay": 0,
@@ -38,7 +42,14 @@ _COMMANDS = {
 }
 """With their exit codes."""
 
+_WITH_PROCESSES = (
+    *("actors call Patron dan add 5 --idempotency-key once", "actors delete Patron dan"),
+    *("jobs run /open",),
+)
+"""These need a worker, or a process that has the job open."""
+
 _FAILING = (
+    *("jobs pause /wide", "actors keys Nobody"),
     *("jobs /wide", "actors show Nobody ann", "actors retry Patron-1-f9"),
     *("groups place /far --to 9", "groups remove 1 --secret-file {secret}", "calm {classes}:Till"),
     *("learn nothing", "simulate run --journal {classes}"),
@@ -80,9 +91,15 @@ async def _with_worker(groups: Groups, club: ModuleType) -> dict[str, Facts]:
     async with (
         quorate.connect(groups.servers) as client,
         quorate.worker(client, [club.Patron]) as worker,
+        client.job("/open", lambda _: None, cron="@yearly"),
     ):
         await client.actor("app-ann", club.Patron).get()
         found = {f"GET {at}": _of_page(groups.nodes, at) for at in ("/jobs", "/actors", "/shards")}
+        for command in _WITH_PROCESSES:
+            words = (*command.split(), "--json", "--servers", groups.servers)
+            done = await asyncio.to_thread(run_quorate, *words)
+            assert done.returncode == 0, done.stderr
+            found[f"quorate {command} --json"] = _keys(json.loads(done.stdout))
         return found | {"metrics of a worker": _of_metrics(worker.metrics())}
 
 

@@ -7,6 +7,7 @@
     pytest      fixtures, markers and options of the plugin
     metrics     the tables of docs/reference/metrics.md, which another test compares with the code
     events      the tables of docs/reference/events.md, likewise
+    spans       names of spans and of their attributes, from docs/reference/traces.md
     models      what ``quorate check --models`` lists
     faults      what ``quorate simulate faults`` lists: kinds, plots, actions of scenario files
     lessons     what ``quorate learn`` lists
@@ -17,6 +18,7 @@ switches. Default sizes, times and limits are left out, because a release may tu
 are in ``_RELIED_ON``.
 """
 
+import annotationlib
 import dis
 import inspect
 import json
@@ -77,12 +79,16 @@ _MODULES = {
     "quorate.checking.linearizability": ["check"],
     "quorate.checking.verdict": ["Verdict", "Answer"],
     "quorate.checking.model": ["Model"],
+    "quorate.beat": ["Scheduler"],
+    "quorate.learn.carts": [
+        *("CLICKS", "REPLICAS", "Destructive", "Disorderly", "Monotone", "ordered"),
+    ],
 }
 _MADE_BY_USERS = {"NotYet", "QuorateServer", "Recorder", "Table", "Channel", "Peer", "Peers"}
 """Classes whose constructors are documented, beside tuples and dataclasses."""
 
 _PROTOCOLS = {
-    *("__enter__", "__aenter__", "__await__"),
+    *("__enter__", "__aenter__", "__await__", "__call__"),
     *("__iter__", "__aiter__", "__next__", "__anext__"),
 }
 _VARIABLES = ("QUORATE_CONFIG", "QUORATE_PURE", "NOTIFY_SOCKET")
@@ -110,6 +116,7 @@ def offered() -> dict[str, dict[str, Facts]]:
             name: {"fields": re.findall(r"{(\w+)", line)}
             for name, _, line, _ in _table("reference/events.md", "event")
         },
+        "spans": dict(_spans()),
         "models": dict(_models()),
         "faults": dict(_faults()),
         "lessons": {lesson.name: {} for lesson in LESSONS},
@@ -146,8 +153,9 @@ def _members(owner: type) -> Iterator[tuple[str, Any]]:
         if found.defining_class.__module__.startswith("quorate"):
             members[found.name] = None if found.name in _PROTOCOLS else getattr(owner, found.name)
     for base in owner.__mro__:
-        if base.__module__.startswith("quorate") and (made := vars(base).get("__init__")):
-            members = dict.fromkeys(_assigned(made)) | members
+        if base.__module__.startswith("quorate"):
+            declared = annotationlib.get_annotations(base, format=annotationlib.Format.STRING)
+            members = dict.fromkeys([*declared, *_assigned(vars(base).get("__init__"))]) | members
     for name, value in members.items():
         if not name.startswith("_") or name in _PROTOCOLS:
             yield name, value
@@ -328,6 +336,13 @@ def _metric(name: str, kind: str, labels: str) -> Facts:
         return {"type": kind}
     is_info = name.endswith("_info")
     return {"type": kind} | ({"fields": labels.split(", ")} if is_info else {"labels": labels})
+
+
+def _spans() -> Iterator[tuple[str, Facts]]:
+    for name, kind, _, _ in _table("reference/traces.md", "name"):
+        yield f"{name}, {kind}", {}
+    for names, _, _ in _table("reference/traces.md", "attribute"):
+        yield from ((name, {}) for name in names.split("`, `"))
 
 
 def _table(page: str, first_heading: str) -> Iterator[list[str]]:

@@ -13,6 +13,7 @@ have programs and data like it.
     stored.json         what must be found in them
     objects/            the same for replicated objects (stored_objects.py)
     application/        the same for groups, actors, jobs and merging values (stored_application.py)
+    killed/             single nodes that were killed where a replay is hard (stored_killed.py)
 """
 
 import json
@@ -33,12 +34,12 @@ from released.offered import offered
 from released.samples import encoded_samples
 from released.stored import store
 from released.stored_application import store_application
+from released.stored_killed import store_killed
 from released.stored_objects import store_objects
 
 _INTERNAL = re.compile(
-    r"Hold\.(engine|contender)$|\.atexit$|Member\.node_id$|QuorateServer\.port$"
-    r"|MachineTest\.(advice|for_replay|why_invalid|processes|show)$"
-    r"|Recorder\.(invoke|ok|fail|unknown|history)$"
+    r"Hold\.(engine|contender)$|\.atexit$|Member\.node_id$"
+    r"|beat\.Scheduler\.|learn\.carts\.\w+\."
     r"|rules\.\w+\.operators$|ScenarioOptions\.(leases|once|append_bytes_max|is_aimed)$"
     r"|campaigns\.(Failure|Outcome)\.(?!seed$|digest$)"
 )
@@ -98,6 +99,7 @@ def main() -> None:
     write(directory / "objects" / "expected.json", store_objects(directory / "objects"))
     (directory / "application").mkdir()
     store_application(directory / "application")
+    store_killed(name, [])
 
 
 if __name__ == "__main__":

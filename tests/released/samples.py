@@ -1,8 +1,7 @@
 """A sample of every message between nodes and of every stored form, with distinct field values.
 
-While a cluster is upgraded, nodes of two releases work together, and a node may go back to the
-older one. So both directions are tested: this release decodes old samples to the same values, and
-encodes the same values to the same bytes.
+This release decodes the samples of every release to the same values. While a cluster is upgraded,
+it works together with the last release, so it also encodes those values to that release's bytes.
 """
 
 from typing import Any
@@ -93,6 +92,18 @@ RUNS: dict[str, Any] = {
     "run ran": Ran(7, 3, b"outcome"),
 }
 HELLO = Hello("c1" * 16, 2, "d2" * 16, 3, 0x0102030405060708, version=2, version_min=2)
+HELLOS = {
+    "hello": HELLO,
+    "hello with all fields": HELLO._replace(
+        address="a:2281",
+        client_address="a:2181",
+        more_addresses=("b:2281", "c:2281"),
+        level=3,
+        began_with=0x01020304,
+        meant=1,
+        reports=True,
+    ),
+}
 VERDICTS = {
     "verdict welcome": None,
     "verdict refused": Refusal("wörds", is_final=False),
@@ -117,7 +128,7 @@ def encoded_samples() -> dict[str, bytes]:
     samples |= {name: encode_verdict(verdict) for name, verdict in VERDICTS.items()}
     samples["sub-batch"] = encode_sub_batch(*SUB_BATCH)
     samples["entry payload"] = encode_entry(1_700_000_000_000, [samples["sub-batch"]])
-    samples["hello"] = HELLO.encode()
+    samples |= {name: hello.encode() for name, hello in HELLOS.items()}
     samples["frame"] = b"".join(encode_frame(0, samples["hello"])) + b"".join(
         encode_frame(1, samples["raft heartbeat"])
     )
@@ -127,7 +138,8 @@ def encoded_samples() -> dict[str, bytes]:
     samples["segment header"], chain = encode_segment_header(_STAMP, SEGMENT)
     parts, _ = encode_group(RECORDS, key=_KEY, sequence=9, chain=chain)
     samples["group"] = b"".join(parts)
-    return samples | {name: form.encode(form.value) for name, form in FORMS.items()} | AGREED
+    samples |= {name: form.encode(form.value) for name, form in FORMS.items() if form.is_sent}
+    return samples | AGREED
 
 
 def check_decoded(name: str, data: bytes) -> None:
@@ -143,8 +155,8 @@ def check_decoded(name: str, data: bytes) -> None:
     elif name == "sub-batch":
         (found,) = iterate_sub_batches(data)
         assert (found.node, found.incarnation, found.number, found.payload) == SUB_BATCH
-    elif name == "hello":
-        assert Hello.decode(data) == HELLO
+    elif name in HELLOS:
+        assert Hello.decode(data) == HELLOS[name]
     elif name == "frame":
         connection = PeerConnection()
         assert connection.receive(data) == [(1, encode(RAFT["raft heartbeat"]))]

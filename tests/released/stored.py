@@ -242,7 +242,7 @@ def _run(*arguments: str) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def pack(directory: Path, archive: Path, *further: str) -> None:
+def pack(directory: Path, archive: Path, *further: str, source: Path = SOURCE) -> None:
     """Compress the data directories and backups below a directory, and further files of it."""
     with ZipFile(archive, "w", ZIP_DEFLATED) as packed:
         for path in sorted(directory.rglob("*.q")):  # LOCK is left out: it contains a process id
@@ -251,7 +251,7 @@ def pack(directory: Path, archive: Path, *further: str) -> None:
             data = path.read_bytes()
             if path.suffix == ".json":  # it says where the classes were on the recording machine
                 data = data.replace(bytes(directory), b"/srv/app").replace(
-                    bytes(SOURCE), b"/srv/lib"
+                    bytes(source), b"/srv/lib"
                 )
             packed.writestr(str(path.relative_to(directory)), data)
         for name in further:

@@ -11,8 +11,10 @@ from quorate.consensus.raft.messages import RaftMessage
 from quorate.service.batch import Run
 from released import samples
 from released.forms import FORMS
+from support.releases import LAST
 
-RELEASES = sorted(Path(__file__).parent.glob("*/samples.json"))
+HERE = Path(__file__).parent
+RELEASES = sorted(HERE.glob("*/samples.json"))
 
 
 def recorded(release: Path) -> dict[str, bytes]:
@@ -23,7 +25,7 @@ def recorded(release: Path) -> dict[str, bytes]:
 def fits(name: str, then: bytes, now: bytes) -> bool:
     if name in FORMS and FORMS[name].may_grow:
         return is_within(json.loads(then), json.loads(now))
-    return (FORMS[name].as_released(now) if name in FORMS else now) == then
+    return now == then
 
 
 def is_within(then: Any, now: Any) -> bool:
@@ -39,12 +41,10 @@ def test_what_a_release_sent_or_stored_means_the_same(release: Path) -> None:
         samples.check_decoded(name, data)
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.parent.name)
-def test_a_release_understands_what_this_one_sends_and_stores(release: Path) -> None:
+def test_the_last_release_understands_what_this_one_sends_and_stores() -> None:
     """The same values are encoded to the same bytes, as both releases may be in one cluster."""
-    now = samples.encoded_samples()
-    changed = [name for name, data in recorded(release).items() if not fits(name, data, now[name])]
-    assert changed == []
+    then, now = recorded(HERE / LAST / "samples.json"), samples.encoded_samples()
+    assert [name for name, data in then.items() if not fits(name, data, now[name])] == []
 
 
 def test_every_message_has_a_sample() -> None:

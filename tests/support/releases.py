@@ -11,6 +11,9 @@ import pytest
 
 from support import ROOT
 
+LAST = "4e41465d"
+"""Release 0.3.0, the only one whose nodes, clients and workers run beside this one's."""
+
 _KEPT = ROOT / "build" / "releases"
 _RARELY_RUN = re.compile(
     r"/src/quorate/(checking|fuzzing|lab|learn|mutants|runpage|simulation|testing)/"
