@@ -5,7 +5,8 @@ is reported in one sentence that names it and says how to keep old programs work
 """
 
 import inspect
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from released.offered import Facts
@@ -34,24 +35,37 @@ _KEPT = ("bases", "exit_codes", "fields", "words")
 def breaks(
     promised: Mapping[str, Mapping[str, Facts]],
     present: Mapping[str, Mapping[str, Facts]],
-    changelog: str = "",
+    announced: Collection[str] = (),
 ) -> Iterator[str]:
     """Every promise that is broken; kinds that ``present`` does not contain are not compared.
 
-    Events of the log may change, as their page says, if the changelog names them.
+    The events, options, settings and keys in ``announced`` may be gone, and those events changed.
     """
     for kind in promised.keys() & present.keys():
         for name, facts in promised[kind].items():
-            if kind == "events" and f"`{name}`" in changelog:
+            if kind == "events" and name in announced:
                 continue
             if name not in present[kind]:
-                yield f"{name} is gone: {_REMEDIES[kind]}"
+                if not _is_announced(name.rpartition(" ")[2], announced):
+                    yield f"{name} is gone: {_REMEDIES[kind]}"
                 continue
-            for message in _changes(facts, present[kind][name]):
+            for message in _changes(facts, present[kind][name], announced):
                 yield f"{name}: {message}: {_REMEDIES[kind]}"
 
 
-def _changes(then: Facts, now: Facts) -> Iterator[str]:
+def named_since(version: str, changelog: str) -> set[str]:
+    """The words in backticks, in the changelog's entries for the releases after this one."""
+    later, heading, _ = changelog.partition(f"\n## {version}\n")
+    assert heading, f"the changelog has no entry for {version}"
+    return set(re.findall(r"`([^`\s]+)`", later))
+
+
+def _is_announced(word: str, announced: Collection[str]) -> bool:
+    """A setting also counts under the name of its option."""
+    return word in announced or "--" + word.replace("_", "-") in announced
+
+
+def _changes(then: Facts, now: Facts, announced: Collection[str]) -> Iterator[str]:
     for fact in (*_SAME_OR_NONE, *(fact for fact in _SAME if fact in then)):
         if then.get(fact) != now.get(fact):
             yield f"{fact} was {then.get(fact)}, and is {now.get(fact)}"
@@ -69,7 +83,7 @@ def _changes(then: Facts, now: Facts) -> Iterator[str]:
     if new := sorted({*now.get("required", ())} - {*then.get("required", ())}):
         yield f"cannot be called any more without {', '.join(new)}"
     if "keys" in then:
-        yield from _lost_keys(then["keys"], now["keys"], "")
+        yield from _lost_keys(then["keys"], now["keys"], "", announced)
 
 
 def _takes(now: list[str], then: list[str]) -> bool:
@@ -112,17 +126,17 @@ def _refused_calls(then: str, now: str) -> Iterator[str]:
                 return
 
 
-def _lost_keys(then: Any, now: Any, path: str) -> Iterator[str]:
+def _lost_keys(then: Any, now: Any, path: str, announced: Collection[str]) -> Iterator[str]:
     """Keys that are missing from an answer, or whose values are of another kind."""
     if isinstance(then, dict) and isinstance(now, dict):
         for key, inner in then.items():
             if key in now:
-                yield from _lost_keys(inner, now[key], f"{path}.{key}")
-            elif key != "*":  # else: there were no data this time
+                yield from _lost_keys(inner, now[key], f"{path}.{key}", announced)
+            elif key != "*" and not _is_announced(key, announced):  # "*": no data this time
                 yield f"it has no {path}.{key} any more"
     elif isinstance(then, list) and isinstance(now, list):
         if then and now:
-            yield from _lost_keys(then[0], now[0], f"{path}[]")
+            yield from _lost_keys(then[0], now[0], f"{path}[]", announced)
     elif isinstance(then, str) and isinstance(now, str):
         was, is_now = ({*kinds.split("|")} - {"null"} for kinds in (then, now))
         if was and is_now and not was & is_now:

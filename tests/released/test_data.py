@@ -16,12 +16,13 @@ import quorate
 from quorate.cli.main import cli
 from released.opened import OpenedNodes
 from released.stored import MovedCluster, listing
+from support.releases import LAST
 
 HERE = Path(__file__).parent
 ARCHIVES = sorted(HERE.glob("*/*.zip"))
 NAMES = [f"{path.parent.name}-{path.stem}" for path in ARCHIVES]
 BACKUPS = [path for path in ARCHIVES if path.stem == "restored"]
-SHORT = HERE / "d4f4c14a" / "single.zip"
+SHORT = HERE / LAST / "single.zip"
 CONFIG = "/zookeeper/config"
 MEMBER = re.compile(r"server\.(\d+)=.*:([a-z]+)")
 

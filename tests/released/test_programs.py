@@ -1,4 +1,4 @@
-"""Whole programs, written with nothing but the pages of a release, work with this one.
+"""Whole programs, written with nothing but the pages of the last release, work with this one.
 
 They are never edited. Each checks its own results, and exits with 0 if all are right.
 
@@ -24,8 +24,9 @@ import pytest
 
 from support.harness import Cluster, SteadyCluster, environment, quorate_command
 from support.ports import free_ports
+from support.releases import LAST
 
-HERE = Path(__file__).parent
+PROGRAMS = Path(__file__).parent / LAST / "programs"
 SECONDS_MAX = 240
 pytestmark = pytest.mark.process
 
@@ -69,11 +70,11 @@ def run(program: Path, directory: Path, *arguments: str, **environ: str) -> None
 
 
 def named(pattern: str, *, is_test: bool = False) -> pytest.MarkDecorator:
-    """The programs of all releases with such a name."""
-    found = sorted(HERE.glob(f"*/programs/{pattern}"))
+    """The programs with such a name."""
+    found = sorted(PROGRAMS.glob(pattern))
     chosen = [path for path in found if path.name.startswith("test_") == is_test]
     assert chosen
-    names = [path.relative_to(HERE).as_posix().replace("/programs/", "-") for path in chosen]
+    names = [path.relative_to(PROGRAMS).as_posix() for path in chosen]
     return pytest.mark.parametrize("program", chosen, ids=names)
 
 
@@ -101,6 +102,6 @@ def test_operators_scripts_run(program: Path, tmp_path: Path) -> None:
 
 
 @named("*/main.py")
-def test_programs_with_replicated_objects_run(program: Path, tmp_path: Path) -> None:
-    """Hosted objects and embedded members keep what was acknowledged, also when a node dies."""
+def test_programs_with_their_own_nodes_run(program: Path, tmp_path: Path) -> None:
+    """Hosted objects, embedded members, groups and beat do what their pages promised."""
     run(program, tmp_path, sys.executable, program.name, BASE=base_port())

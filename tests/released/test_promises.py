@@ -1,4 +1,4 @@
-"""What a release documented works in this one: names, commands, settings, metrics, answers.
+"""What the last release documented works in this one: names, commands, settings, metrics, answers.
 
 ``breaks.py`` decides which changes break programs, ``record.py`` records a release. If a test here
 fails, change the code, not the record.
@@ -9,58 +9,67 @@ few in ``offered.py`` that clients rely on), the words of messages, the order of
 
 import json
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from released.answers import answers
-from released.breaks import breaks
+from released.breaks import breaks, named_since
 from released.group_answers import group_answers
 from released.offered import offered
+from support import ROOT
+from support.releases import LAST
 
 HERE = Path(__file__).parent
-RELEASES = sorted(path.parent.name for path in HERE.glob("*/promises.json"))
-NEWEST = "d4f4c14a"  # it has every kind of promise
-
-
-def promised(release: str) -> Any:
-    return json.loads((HERE / release / "promises.json").read_text(encoding="utf-8"))
+PROMISED = json.loads((HERE / LAST / "promises.json").read_text(encoding="utf-8"))
+REMOVED = {"--skip-calls", "assumed_sound", "behaviour"}
+"""Options, settings and keys that served only releases before 0.3.0."""
 
 
 @pytest.fixture(scope="module")
-def present() -> dict[str, dict[str, Any]]:
-    return offered()
+def announced() -> set[str]:
+    """What may be gone because the changelog says so. Any event may, as its page says."""
+    named = named_since("0.3.0", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"))
+    return named & {*REMOVED, *PROMISED["events"]}
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_what_a_release_offered_is_offered_now(release: str, present: Any) -> None:
+def test_what_the_last_release_offered_is_offered_now(announced: set[str]) -> None:
     """Every documented name, command, setting, metric, event and model, used as it was then."""
-    changelog = (HERE.parents[1] / "CHANGELOG.md").read_text(encoding="utf-8")
-    assert list(breaks(promised(release), present, changelog)) == []
+    assert list(breaks(PROMISED, offered(), announced)) == []
 
 
 @pytest.mark.process
-def test_nodes_and_commands_answer_as_they_did(tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_nodes_and_commands_answer_as_they_did(
+    announced: set[str], tmp_path_factory: pytest.TempPathFactory
+) -> None:
     """A cluster, groups and a machine give every page, key of JSON and code of a failure."""
     mktemp = tmp_path_factory.mktemp
     now = {"answers": answers(mktemp("cluster")) | group_answers(mktemp("groups"))}
-    assert [message for release in RELEASES for message in breaks(promised(release), now)] == []
-
-
-KINDS = sorted(promised(NEWEST))
+    assert list(breaks(PROMISED, now, announced)) == []
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", sorted(PROMISED))
 def test_a_name_that_is_gone_is_found(kind: str) -> None:
-    """In each kind, and nothing else is reported; the changelog excuses events alone."""
-    then = promised(NEWEST)
-    now = then | {kind: dict(then[kind])}
-    lost = sorted(then[kind])[len(then[kind]) // 2]
+    """In each kind, and nothing else is reported."""
+    now = PROMISED | {kind: dict(PROMISED[kind])}
+    lost = sorted(PROMISED[kind])[len(PROMISED[kind]) // 2]
     del now[kind][lost]
-    (message,) = breaks(then, now)
+    (message,) = breaks(PROMISED, now)
     assert message.startswith(f"{lost} is gone: ")
-    assert len(list(breaks(then, now, f"- `{lost}` is gone"))) == (kind != "events")
+
+
+def test_only_a_later_entry_of_the_changelog_announces_a_removal() -> None:
+    """It then covers the option, its setting and a key of that name, and nothing else."""
+    then = {
+        "commands": {"quorate serve --old-way": {}, "quorate serve --other": {}},
+        "settings": {"old_way": {}},
+        "answers": {"it": {"keys": {"settings": [{"old_way": "text"}]}}},
+    }
+    now = {"commands": {}, "settings": {}, "answers": {"it": {"keys": {"settings": [{}]}}}}
+    named = named_since("1.0", "## 2.0\n`--old-way` is gone\n## 1.0\n`--other` is new")
+    assert len(list(breaks(then, now))) == 4
+    (message,) = breaks(then, now, named)
+    assert message.startswith("quorate serve --other is gone: ")
 
 
 BROKEN = {

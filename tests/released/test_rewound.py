@@ -34,7 +34,7 @@ def test_a_rewind_to_the_end_gives_the_recorded_tree(release, name, tmp_path):
 
 
 @pytest.mark.process
-@pytest.mark.parametrize("release", ["7f81bcd", "d4f4c14a"])
+@pytest.mark.parametrize("release", [path.parent.name for path in sorted(HERE.glob("*/objects"))])
 def test_the_calls_of_a_release_run_again(release, tmp_path):
     """The classes come from the directory; for a release that kept none, from ``--objects``."""
     ZipFile(HERE / release / "objects" / "data.zip").extractall(tmp_path)
