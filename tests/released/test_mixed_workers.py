@@ -14,12 +14,12 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 import quorate
-from released.test_upgrade import LAST, start_old
+from released.test_upgrade import start_old
 from support import ROOT
 from support.groups import Groups
 from support.harness import PATIENCE, SteadyCluster, environment, quorate_command, wait_until
 from support.ports import HOST, free_ports
-from support.releases import release_environ
+from support.releases import LAST, release_environ
 
 pytestmark = pytest.mark.process
 

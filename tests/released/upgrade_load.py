@@ -1,24 +1,28 @@
 """An application that keeps working, and fails at any error or wrong answer.
 
-``test_upgrade.py`` runs it with an earlier release, beside a copy of ``stored_club.py``. For each
-line of input it waits until every activity has been acknowledged twice more, and prints a line. The
+``test_upgrade.py`` runs it with the last release, beside a copy of ``stored_club.py``. It works
+once on its queue, prints how many jobs it has taken, and begins after a line of input. For each
+further line it waits until every activity has been acknowledged twice more, and prints a line. The
 line ``hand over`` first ends its worker. At the end of input it stops, and prints how often each
 activity was acknowledged.
 """
 
 import asyncio
 import json
-import ssl
 import sys
 from collections import Counter
 
 from club import Patron, Till, Visits
 
 import quorate
+from quorate.objects.shipped import SharedQueue
 
 PAUSE_SECONDS = 0.3
 HOLD_SECONDS = 0.1
 PATIENCE_MS = 60_000
+DAY_MS = 86_400_000
+DELAYED, BURST = 5_000, 80
+"""Each ``take`` looks at all delayed jobs, so that the nodes throttle a burst of them."""
 
 
 class Load:
@@ -55,6 +59,14 @@ class Load:
     async def ring(self, turn):
         assert await self.first.object("/far/till", Till).call(Till.ring, 1) == turn
 
+    async def queue(self, turn):
+        queue = self.second.object("/far/queue", SharedQueue)
+        ids = await asyncio.gather(*(queue.put(b"%d" % turn) for _ in range(BURST)))
+        assert ids == [DELAYED + (turn - 1) * BURST + number + 1 for number in range(BURST)]
+        jobs = await asyncio.gather(*(queue.take(lease_ms=DAY_MS) for _ in ids))
+        assert sorted(job.receipt for job in jobs) == [(each, 1) for each in ids]
+        await asyncio.gather(*(queue.ack(job.receipt) for job in jobs))
+
     async def call(self, turn):
         patron = self.second.actor("called", Patron, timeout_ms=PATIENCE_MS)
         assert await patron.add(1) == turn
@@ -90,12 +102,9 @@ class Load:
         self.progress.set()
 
 
-async def main(servers, authority=None):
+async def main(servers):
     options = {"session_timeout_ms": PATIENCE_MS, "request_timeout_ms": PATIENCE_MS}
-    if authority:
-        options["tls"] = ssl.create_default_context(cafile=authority)
-        options["auth"] = quorate.Sasl("ann", "secret")
-    names = ("write", "transact", "lock", "ring", "call", "send", "merge")
+    names = ("write", "transact", "lock", "ring", "queue", "call", "send", "merge")
     lines, loop = asyncio.StreamReader(), asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     async with (
@@ -106,6 +115,12 @@ async def main(servers, authority=None):
         for path in ("/near", "/left", "/far/right"):
             await first.create(path, b"0", make_parents=True)
         load = Load(first, second, first.merging("/far/visits", Visits))
+        queue = first.object("/far/queue", SharedQueue)
+        await asyncio.gather(*(queue.put(b"", delay_ms=DAY_MS) for _ in range(DELAYED)))
+        await load.queue(1)
+        load.counts["queue"] = 1
+        print(BURST, flush=True)
+        await lines.readline()
         async with (
             load.visits,
             quorate.worker(first, [Patron]) as worker,
@@ -123,7 +138,9 @@ async def main(servers, authority=None):
                 print(quorate.__file__, flush=True)
             load.stopped.set_result(None)
     assert load.dues == sorted(set(load.dues))
-    print(json.dumps(load.counts))
+    print(
+        json.dumps(dict(load.counts) | {"delayed": DELAYED, "jobs": load.counts["queue"] * BURST})
+    )
 
 
 if __name__ == "__main__":
