@@ -16,7 +16,7 @@ import json
 import shutil
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import date
 from decimal import Decimal
 from importlib import import_module
@@ -51,14 +51,19 @@ _SESSION_MS = 600_000  # its ephemeral znodes must outlast a slow test
 
 
 @contextmanager
-def imported_club(directory: Path) -> Iterator[ModuleType]:
-    """The classes in this directory."""
-    with patch("sys.path", [str(directory), *sys.path]):
-        club = import_module(Path(CLASSES).stem)
+def imported(file: Path) -> Iterator[ModuleType]:
+    """The module of this file."""
+    with patch("sys.path", [str(file.parent), *sys.path]):
+        module = import_module(file.stem)
     try:
-        yield club
+        yield module
     finally:
-        del sys.modules[club.__name__]
+        del sys.modules[module.__name__]
+
+
+def imported_club(directory: Path) -> AbstractContextManager[ModuleType]:
+    """The classes in this directory."""
+    return imported(directory / CLASSES)
 
 
 def copy_club(directory: Path) -> None:
