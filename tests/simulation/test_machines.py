@@ -276,14 +276,13 @@ def test_groups_are_founded_without_a_dead_founder(dead):
     trials.Writers(settled("abcd", 2, dead=dead), 100).check()
 
 
-def test_a_founder_that_was_given_up_gets_a_new_replica():
+def test_a_dead_founder_without_a_substitute_keeps_its_seat():
     """With three machines the root serves on two, and is whole once the third is back."""
     fleet = Fleet(1, "abc", 1, dead="m3", rebuild_after_ms=5_000)
     assert fleet.run_until(lambda: fleet.coordinator, 40)
     fleet.machines["m3"].boot()
     assert fleet.run_until(lambda: not fleet.flaws(), 20), fleet.flaws()
-    # The machine deletes its old directory when the next plan reaches it.
-    assert fleet.run_until(lambda: set(fleet.machines["m3"].hosts) == {Key(1, 4)}, 2)
+    assert set(fleet.machines["m3"].hosts) == {Key(1, 3)}
 
 
 def test_a_late_founder_takes_its_place():

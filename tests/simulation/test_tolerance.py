@@ -7,7 +7,7 @@ import pytest
 from quorate.consensus.configuration import Configuration
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.replication import reporter, tolerance
-from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened, NoteIncarnation
+from quorate.replication.controls import LinkClosed, LinkFailed, NoteIncarnation
 from quorate.replication.report import REPORT
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
@@ -207,23 +207,6 @@ def test_without_a_leader_there_is_no_verdict_but_a_list_of_the_missing():
     ensemble.crash(one)
     assert told(ensemble, NOTICED_US) == (None, [])
     assert health(ensemble, other)["missing"] == sorted((leader, one))
-
-
-def test_an_older_release_is_sent_no_report_and_assumed_to_be_sound():
-    """So a rolling upgrade that waits for the cluster gets through."""
-    ensemble, leader, (old, other) = started()
-    ensemble.hosts[old].core.replica.reporter.check = lambda *_: []
-    for node in (leader, other):
-        ensemble.hosts[node].call(lambda server: server.control(LinkClosed(old)))
-        ensemble.hosts[node].call(lambda server: server.control(LinkOpened(old, reports=False)))
-    seen = count_reports(ensemble)
-    ensemble.world.run(NOTICED_US)
-    assert set(seen) == {(leader, other), (other, leader)}
-    page = health(ensemble, other)
-    assert (page["tolerates"], page["weaknesses"], page["assumed_sound"]) == (1, [], [old])
-    ensemble.hosts[other].call(lambda server: server.control(LinkClosed(old)))
-    ensemble.world.run(SOON_US)
-    assert health(ensemble, leader)["tolerates"] == 0
 
 
 def test_an_idle_cluster_stays_idle():

@@ -81,7 +81,7 @@ class ScriptedNode:
     def statistics(self):
         return self
 
-    def why_not(self, level_max, who):
+    def why_not_member(self, level_max, who):
         return "" if level_max >= self.level else f"{who} can apply {level_max} at most"
 
     def link(self, node, address, **more):

@@ -241,7 +241,7 @@ def remind[*Ts](
     asked = message_of(stub, args, {}).asked
     name = stub.method.name if name is None else _checked_name(name)
     if name == stub.method.name and not args:
-        asked = b""  # the form that every release reads
+        asked = b""  # how a record stores a reminder that only names its method
     if missed not in ("once", "all"):
         raise UsageError(f'missed is "once" or "all", not {missed!r}')
     if (after_ms is not None and at is not None) or (every_ms is not None and cron is not None):

@@ -132,7 +132,7 @@ class QuotaExceeded(Refused):
 
 
 class Unsupported(Refused):
-    """The service does not support this request; it is older, or another product."""
+    """The service does not support this request, as when it is ZooKeeper."""
 
 
 class Moved(DidNotHappen):

@@ -43,7 +43,7 @@ class Feed:
             TimedOut: none came within ``timeout_ms``.
             NoAuth: the client may not read the feed's path.
             UsageError: the subtree is in more than one group.
-            Unsupported: the service is ZooKeeper, or is below feature level 3.
+            Unsupported: the service has no feeds, as when it is ZooKeeper.
             ClientClosed: the feed or its client is closed.
         """
         core, due_ms = self._core, self._engine.due(timeout_ms)

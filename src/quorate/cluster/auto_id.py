@@ -33,10 +33,6 @@ from quorate.storage.identity import NOT_FOUNDED, Identity, load_identity, prepa
 _PAUSE_SECONDS = 0.5
 _READY_POLL_SECONDS = 0.05
 _DOUBT_SECONDS = 3.0
-_OLD_LEADER = (
-    "the leader runs a release that cannot choose an id: upgrade it, or move leadership to a node "
-    "of this release (`quorate cluster transfer`)"
-)
 
 
 def found_or_join(
@@ -155,7 +151,7 @@ class _ClusterSearch:
         hello, answer = yield from ask_any_member(choice.members, own, request)
         code, node_id = answer.get("code"), answer.get("node_id")
         if hello is None or code != 200 or not isinstance(node_id, int):
-            yield from self._log(_OLD_LEADER if code == 400 else str(answer.get("words")))
+            yield from self._log(str(answer.get("words")))
             return None
         directory_id = bytes.fromhex(own.directory_id)
         return prepare_joiner(self._disk, node_id, directory_id, Reply(hello, answer))

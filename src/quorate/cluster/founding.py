@@ -354,11 +354,9 @@ def ask_founders(addresses: Iterable[str], own: Hello, request: Message) -> Task
 
 def _ask_founder(address: str, own: Hello, request: Message) -> Task[Message]:
     try:
-        hello, answer = yield from steps.ask(address, own, request, _ASK_SECONDS)
+        _, answer = yield from steps.ask(address, own, request, _ASK_SECONDS)
     except QuorateError as error:
         return {"words": str(error)}
-    if answer.get("code") == 400 and hello.cluster_id:
-        return {"words": "it runs a release that founds clusters in another way: use one release"}
     return answer
 
 

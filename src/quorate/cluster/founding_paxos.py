@@ -24,7 +24,7 @@ Requests and answers are JSON objects on the peer port::
         -> {"code": 200, "state": "begun", "cluster_id": "...", "yours": "...", ...}
         -> {"code": 409, "words": "..."}
 
-A founder with ``--empty-data lost`` asks with the source "lost", which earlier releases refuse too.
+A founder with ``--empty-data lost`` asks with the source "lost".
 ``founding.py`` handles I/O, timing and retries.
 
 Invariants:

@@ -3,11 +3,11 @@
 ``joining.py`` is the other side. The request is idempotent::
 
     {"ask": "join", "node_id": 4, "address": "HOST:PORT", "directory_id": "...", "incarnation": 1,
-     "cluster_id": "...", "role": "voter", "dry_run": false, "level": 1}
+     "cluster_id": "...", "role": "voter", "dry_run": false, "level": 3}
 
 A dry run for a new directory (incarnation 0) also returns its ``first_incarnation`` and
-``files_id``, which must be equal on nodes that exchange snapshots. Older releases neither send nor
-expect these. With ``"node_id": "auto"`` the leader reserves a fresh id and returns it with them.
+``files_id``, which must be equal on nodes that exchange snapshots. With ``"node_id": "auto"`` the
+leader reserves a fresh id and returns it with them.
 
 The engine cannot know which directory owns a node id (``node_ids.py``), so that is checked and
 logged here. A node that joins at the address of a dead member replaces it (``seats.py``).
@@ -43,10 +43,6 @@ _CLOSED = (
     "others may remember what the old node promised: start with an empty data directory and "
     + _ANOTHER
 )
-_OLD_RELEASE = (
-    "this cluster was recovered or restored, and the release of the node that wants to join cannot "
-    "read its snapshots: start the node with the release of the cluster's members"
-)
 
 
 class JoinAdmission:
@@ -69,11 +65,11 @@ class JoinAdmission:
         cluster_id, is_dry_run = self._node.own.cluster_id, bool(request.get("dry_run"))
         if not is_dry_run and request.get("cluster_id") != cluster_id:
             return response(409, f"this is cluster {cluster_id[:8]}, not the node's")
-        directory, incarnation = _directory(request.get("directory_id")), _incarnation(request)
-        level = request.get("level")  # releases without feature levels send none
+        level = request.get("level")
         level_max, who = level if isinstance(level, int) else 0, f"node {request.get('node_id')}"
         if reason := self._node.replica.log_state.why_not_member(level_max, who):
             return response(409, reason)
+        directory, incarnation = _directory(request.get("directory_id")), _incarnation(request)
         member = {key: request.get(key) for key in ("node_id", "address", "role")}
         wants_id = member["node_id"] == ANY_ID and not is_dry_run
         (new,) = parse_change({"add": [(member | {"node_id": NO_ID}) if wants_id else member]}).add
@@ -91,7 +87,7 @@ class JoinAdmission:
         finally:
             self._idle.set()
 
-    def _dry_run(self, new: NewMember, directory: bytes, incarnation: int | None) -> Message:
+    def _dry_run(self, new: NewMember, directory: bytes, incarnation: int) -> Message:
         if refusal := self._refusal(new, directory, incarnation):
             return refusal
         answer = response(200, f"node {new.node_id} may join")
@@ -121,7 +117,7 @@ class JoinAdmission:
         answer = response(200, f"node id {node} is reserved")
         return {**answer, "node_id": node, "first_incarnation": first, "files_id": self._files_id}
 
-    def _admit(self, new: NewMember, directory: bytes, incarnation: int | None) -> Task[Message]:
+    def _admit(self, new: NewMember, directory: bytes, incarnation: int) -> Task[Message]:
         """Log the owner of the node id, then add the node unless it is already a member."""
         node = new.node_id
         if refusal := self._refusal(new, directory, incarnation):
@@ -150,7 +146,7 @@ class JoinAdmission:
             self._node.control(NoteIncarnation(node, incarnation))
         return (yield from poll(lambda: row_of(node) >= incarnation, _NOTE_SECONDS))
 
-    def _refusal(self, new: NewMember, directory: bytes, incarnation: int | None) -> Message | None:
+    def _refusal(self, new: NewMember, directory: bytes, incarnation: int) -> Message | None:
         """The answer to a node that may not join; None if it may."""
         if reason := self._why_not_its_id(new, directory, incarnation):
             return response(409, reason, is_id_used=self._node.is_id_used(new.node_id))
@@ -173,7 +169,7 @@ class JoinAdmission:
             linked=[own, *(link.node_id for link in local.links.established())],
         )
 
-    def _why_not_its_id(self, new: NewMember, directory: bytes, incarnation: int | None) -> str:
+    def _why_not_its_id(self, new: NewMember, directory: bytes, incarnation: int) -> str:
         """Why this directory may not have the node id, or nothing."""
         local, node, configuration = self._node, new.node_id, self._node.configuration()
         met = dict(local.identity().peers).get(node)
@@ -182,8 +178,6 @@ class JoinAdmission:
         is_member, known = node in configuration.members, configuration.address(node)
         if is_member and known != new.address and met in (None, directory):
             return f"node id {node} belongs to the member at {known}: {_ANOTHER}"
-        if incarnation is None and self._files_id != local.own.cluster_id:
-            return _OLD_RELEASE
         claim = check_claim(
             local.replica.incarnation_of(node),
             self._era,
@@ -198,11 +192,9 @@ class JoinAdmission:
         return (_USED if claim is Claim.USED else _CLOSED).format(node=node)
 
 
-def _incarnation(request: Message) -> int | None:
-    """The requester's incarnation: 0 for a new directory, None from an older release."""
+def _incarnation(request: Message) -> int:
+    """The requester's incarnation: 0 for a new directory."""
     found = request.get("incarnation")
-    if found is None:
-        return None
     if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found <= INCARNATION_MAX:
         raise SettingsError("a malformed incarnation")
     return found

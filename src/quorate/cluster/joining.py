@@ -79,8 +79,7 @@ def prepare_joiner(disk: Disk, node_id: int, directory_id: bytes, permission: Re
         DiskFailed: calling again is safe.
     """
     hello, answer = permission
-    # Older leaders send neither, and expect incarnations to start at 1.
-    first, files_id = answer.get("first_incarnation", 1), answer.get("files_id", hello.cluster_id)
+    first, files_id = answer.get("first_incarnation"), answer.get("files_id")
     if not isinstance(first, int) or not 1 <= first <= INCARNATION_MAX:
         raise SettingsError(f"--join: node {hello.node_id} sent an invalid incarnation: {first!r}")
     identity = Identity(

@@ -25,12 +25,11 @@ class LocalNode:
         identity: of its data directory, with the directories of the peers that it has met.
         replica: only to be read; input goes through ``control``, where it can be recorded.
         control: passes an input to the server, and schedules a turn.
-        can_commit: whether writes can commit. Also before its group is founded, which may need the
-            removal of a dead member.
+        can_commit: whether writes can commit, also before its group is founded.
         status: its status page.
         links: to its peers.
         rows: what the log should record about node ids.
-        founders: addresses of the first members; the configurations of old releases lack them.
+        founders: addresses of the first members; a stored configuration may lack them.
         election_timeout_ms: scales the timeout of a leadership transfer.
         start: runs a task in the background, until the node stops.
         audit: is told, on the leader, who changed the members or the leader.

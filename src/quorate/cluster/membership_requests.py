@@ -80,7 +80,7 @@ class MembershipRequests:
         return answer
 
     def _why_misdirected(self, request: Message) -> str:
-        """Why a forwarded request is not for this cluster; older releases do not name theirs."""
+        """Why a forwarded request is not for this cluster; empty if it is."""
         own = self._node.own
         if request.get("for_cluster", own.cluster_id) == own.cluster_id:
             return ""
@@ -181,7 +181,6 @@ def audit_line(request: Message, code: int) -> Message | None:
     operation = request["ask"]
     if operation not in _AUDITED_KEYS or code not in _AUDITED_OUTCOMES or request.get("dry_run"):
         return None
-    # A node of an older release forwards an operator's request without the name.
     nameless = f"node {request.get('node_id')}" if operation == "join" else "another node"
     return {
         "operation": operation,

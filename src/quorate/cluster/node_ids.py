@@ -48,7 +48,7 @@ def is_free(row: int, era: int) -> bool:
 def check_claim(
     row: int,
     era: int,
-    incarnation: int | None,
+    incarnation: int,
     *,
     is_known: bool | None = None,
     has_left: bool = False,
@@ -59,9 +59,8 @@ def check_claim(
         row: the newest incarnation under this id that the log knows; 0: none.
         era: the cluster's.
         incarnation: the directory's; 0: it does not exist yet, and will be assigned one.
-            None: its release does not report one, and starts at 1.
         is_known: whether the directory that was linked under this id is this one; None: none was.
-            Releases that write no rows leave no other evidence.
+            It is the only evidence of a member for which the log has no row.
         has_left: a member with this id was removed, and the log does not show it yet.
     """
     if has_left or (is_closing(row) and not is_free(row, era)):
@@ -70,8 +69,6 @@ def check_claim(
         return Claim.USED
     if is_free(row, era):
         return Claim.GRANTED
-    if incarnation is None:
-        return Claim.GRANTED if is_known else Claim.USED
     is_owner = are_of_one_directory(row, incarnation) and incarnation >= row
     return Claim.GRANTED if is_owner else Claim.USED
 

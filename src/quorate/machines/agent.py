@@ -30,7 +30,6 @@ from quorate.machines.records import (
     encode,
 )
 from quorate.machines.room import Capacity, round_up_size, shares
-from quorate.protocol.shards import ROOT_GROUP
 
 TICK_MS: Final = 100
 BACKOFF_MS_MIN: Final = 200
@@ -40,9 +39,6 @@ STABLE_MS: Final = 10_000
 
 LEAD_MS_MIN: Final = 3_000
 """A new leader stays for so long: the planned one may have stepped down because it is stopping."""
-
-FOUNDER_PATIENCE_MS: Final = 30_000
-"""The root group waits for so long for a founder before it begins without it."""
 
 
 class Key(NamedTuple):
@@ -155,7 +151,6 @@ class Agent:
         self._memory = Memory() if memory is None else decode(Memory, memory)
         self._processes: dict[int, _Process] = {}
         self._led_since: dict[int, tuple[int, int]] = {}  # epoch and time, by group
-        self._short_since_ms: int | None = None
         self._saved_version = self.plan.version if self.plan else 0
         self._caps: dict[int, int] = {}
 
@@ -246,8 +241,6 @@ class Agent:
                 except DiskFull:
                     process.failure, process.due_ms = "the disk is full", now_ms + BACKOFF_MS_MIN
         self._clear_away(plan)
-        if not plan.version and (root := self._processes.get(ROOT_GROUP)) and root.is_running:
-            self._give_up_founders(Key(ROOT_GROUP, root.node), now_ms)
         self._use_means(plan)
 
     def _clear_away(self, plan: Plan) -> None:
@@ -286,15 +279,6 @@ class Agent:
             if each.is_running:
                 cap_bytes = self._caps.get(number, 0) if budget_bytes else None
                 self._installation.limit(Key(number, each.node), cap_bytes)
-
-    def _give_up_founders(self, key: Key, now_ms: int) -> None:
-        """A silent founder holds back the root's feature level, so there is no coordinator."""
-        lead = self._installation.lead(key)
-        silent = sorted({*lead.voters} - {*lead.answering}) if lead and lead.is_settled else []
-        if not silent or self._short_since_ms is None:
-            self._short_since_ms = now_ms if silent else None
-        elif now_ms - self._short_since_ms >= FOUNDER_PATIENCE_MS:
-            self._installation.ask(key, {"ask": "change", "change": {"remove": silent}})
 
     def _note_data(self, key: Key) -> None:
         if key.group not in self._memory.begun and self._installation.has_data(key):

@@ -1,4 +1,4 @@
-"""What machines read from the status of a group's leader, which may be of an earlier release."""
+"""What machines read from the status of a group's leader."""
 
 from typing import Any, NamedTuple
 
@@ -20,7 +20,7 @@ def sight_in(status: dict[str, Any]) -> Sight | None:
     leader = status["node_id"]
     peers = {each["node_id"]: each["state"] for each in status["members"] if each["active"]}
     is_changing = status["outgoing"] or status["next_voters"]
-    unhealthy = {each["node_id"]: each["kind"] for each in status.get("unhealthy", ())}
+    unhealthy = {each["node_id"]: each["kind"] for each in status["unhealthy"]}
     in_step = [leader, *(node for node in peers if peers[node] == "replicate")]
     lead = Lead(
         status["epoch"],
@@ -31,7 +31,7 @@ def sight_in(status: dict[str, Any]) -> Sight | None:
         sorted(node for node in in_step if node not in unhealthy),
         unhealthy,
         {
-            each["node_id"]: [each["match_index"], each.get("snapshot_offset", 0)]
+            each["node_id"]: [each["match_index"], each["snapshot_offset"]]
             for each in status["members"]
             if each["node_id"] in status["learners"]
         },

@@ -186,7 +186,7 @@ class Replica:
 class Report:
     """A machine that is alive, its replica of each group, and the version of its plan.
 
-    The sizes are its ``Capacity``, rounded up. A machine of an earlier release reports none.
+    The sizes are its ``Capacity``, rounded up. A stored report may lack them.
     ``offers`` has the node id of each directory from which an operator wants a group to be
     restored.
     """

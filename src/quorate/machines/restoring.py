@@ -113,8 +113,6 @@ def _obstacle(
 ) -> str:
     if len(offering) > 1:
         return f"leave a directory for it on only one of {_names(plan, offering)}"
-    if old := [at for at, report in reports.items() if report.disk_bytes is None]:
-        return f"upgrade {_names(plan, old)}"  # it would drop the new fields of the plan
     if away := [at for at in former if at not in reports and not is_gone(plan, reports, at)]:
         other = "" if number == ROOT_GROUP else ", or use `quorate groups drain --forget`"
         return f"start {_names(plan, away)}, with or without data{other}"

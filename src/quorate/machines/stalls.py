@@ -34,7 +34,7 @@ class _Copy:
         if node in lead.caught_up:
             return True
         if (mark := lead.copied.get(node)) is None:
-            return node in lead.answering  # a machine of an earlier release tells no more
+            return False
         if lead.epoch != self.epoch:
             self.epoch, self.setbacks, self.last, self.best = lead.epoch, 0, mark, mark
         self.setbacks += mark < self.last

@@ -1,6 +1,6 @@
 """The table that says which enum members and fields the items of a merging value stand for.
 
-Rows spell a member as a *code* and a NamedTuple as an array, which earlier releases read too. The
+Rows spell a member as a *code* and a NamedTuple as an array, so they contain no names. The
 value stores the names behind them as ``field`` rows, of which a node keeps the first for ever:
 
     field ["sales/0","is","array"]          "sales/0:"   the place of a record; or list, tuple, dict

@@ -102,7 +102,7 @@ class Spelling:
             if (body.keys() - names) & stored._facts(home, "has").keys():
                 return {mark: body}
             return {name: self.spelled(each, home + name) for name, each in body.items()}
-        # Earlier releases cannot read an array that is longer than their class.
+        # Stored rows leave these fields out, and equal items must have one spelling.
         while len(names) > self._facts(home, "first")["length"] and (
             names[-1] in implied or names[-1] not in body
         ):

@@ -11,8 +11,6 @@
     /actors/Account/17/trials/kann                 a ``Trial``
     /actors/Account/17/receipts/9f86d081...        the ``Receipt`` of an idempotency key
 
-Workers of release 0.2 take the name of a delayed message for a foreign one, and leave it alone.
-
 A partition is never split between groups: a new holder reads without ``sync``, because its lock and
 its records share a log.
 """

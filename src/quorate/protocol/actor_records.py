@@ -128,7 +128,7 @@ def decode[T](data: bytes, kind: type[T]) -> T | None:
 def encode_letter(letter: Letter, trace: bytes) -> bytes:
     """Encode a letter with the context of its sender's span, which is ASCII and may be empty.
 
-    Workers of earlier releases cannot run a letter with an unknown field. So the context is a
+    A worker runs no letter that has an unknown field. So a stored letter has the context as a
     first value of the key ``reason``, which then comes again; ``decode`` keeps the last value.
     """
     data = encode(letter)

@@ -3,7 +3,7 @@
     cut        long number | int wait ms         -> boolean accepted | long mark | int retry ms
     in view    long number | int opcode | body   -> what that read answers
 
-``cut`` is a write, which ``once`` may wrap. Below feature level 2 it is UNIMPLEMENTED. Its answer:
+``cut`` is a write, which ``once`` may wrap. Its answer:
 
     accepted               the group has a view with this number, which is now its mark
     refused, no retry ms   the mark is this number or higher; try again above it
@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 from quorate.protocol.jute import Reader
 
 SHORT_WAIT_MS: Final = 100
-"""The longest commit wait below feature level 3, and unless a round trip was measured as longer."""
+"""The longest commit wait, unless a round trip was measured as longer."""
 
 WAIT_MS_MAX: Final = 1_000
 """The longest commit wait. More is BAD_ARGUMENTS; a single cluster takes any wait for 0."""

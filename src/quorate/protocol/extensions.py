@@ -9,8 +9,7 @@ password that has a fixed prefix, which marks every later handshake of that sess
     reply       int hangupTimeout | long requestMax | long replyMax
                 | layout, or on a single cluster int 0 | byte flags (1: it grants locks)
 
-Both sides ignore further bytes and flags, so that a later release can add some. Earlier releases
-end the reply after the layout, or on a single cluster before it.
+Both sides ignore further bytes and flags, so that a later release can add some.
 
 See docs/reference/sessions.md.
 """
@@ -39,7 +38,7 @@ OWN_SESSION_PREFIX: Final = b"\xffquor"
 RECIPE_MODE: Final = 0x7100
 """The create mode of a recipe's path: a container that becomes persistent when it is written.
 
-Below feature level 2, and in releases without that level, it is refused with BAD_ARGUMENTS.
+ZooKeeper refuses it.
 """
 
 COUNTER_MODE: Final = 0x7200
@@ -55,6 +54,16 @@ STAT_COUNTER_MAX: Final = 2**31 - 1
 sessions of quorate's client.
 """
 
+UPGRADE_STEP: Final = (
+    "stop all nodes, workers and clients of releases before 0.3.0 and upgrade them together"
+)
+"""The advice in each message that refuses such a process."""
+
+WHO_LACKS_IT: Final = (
+    "ZooKeeper lacks that, and so does a cluster whose upgrade is unfinished (`quorate status`)"
+)
+"""The explanation in each message about a service that refuses one of quorate's own requests."""
+
 SocketAddress: TypeAlias = tuple[str, int]
 
 _GRANTED: Final = Struct(">iqq")
@@ -64,7 +73,7 @@ class Negotiate(NamedTuple):
     """The hang-up timeout that a client asks for, and both ends of its socket as it sees them.
 
     Attributes:
-        routes: it can use several groups; that of ``7f81bcd`` cannot, and does not send this.
+        routes: it can use several groups. A group serves no client of quorate that cannot.
     """
 
     hangup_timeout_ms: int

@@ -7,8 +7,7 @@
     page          int feed | int serial | byte flags | 13 bytes scope | long zxid | entry ...
     entry         long zxid | int path size | int data size | Stat | path | data
 
-``start feeds`` is a write, after which every node keeps its recent changes. Below feature level 3
-both requests are UNIMPLEMENTED.
+``start feeds`` is a write, after which every node keeps its recent changes.
 
 Scope and zxid are a *cursor*. The scope is a keyed hash of all that the zxid is relative to: the
 history of one cluster or group, the path, and the reader's identities. A page has the changes after

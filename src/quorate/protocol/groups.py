@@ -66,7 +66,7 @@ STAT_CURSOR: Final = b"stat"
 """In ``list``: asks for a last page without names, for the sake of its Stat and map version."""
 
 NUMBER_BITS: Final = 37
-_SIGNED: Final = 3 << 61  # above the numbers of earlier releases
+_SIGNED: Final = 3 << 61  # above the unsigned numbers, which stored ledgers may have
 
 _ID: Final = Struct(">iqq")
 

@@ -179,7 +179,7 @@ def mark(unique: int, process: int) -> int:
 def processes(names: Iterable[str]) -> list[str]:
     """Who contends for a job's path with these children, in order: a text for each process.
 
-    It is empty for a plain lock, and for a job of a release that knows no orders.
+    It is empty for a contender that takes no orders, such as a plain lock.
     """
     found = [_MARKED.search(it.name) for it in queue(names, EXCLUSIVE) if not it.delay_ms]
     return [each[1] if each else "" for each in found]

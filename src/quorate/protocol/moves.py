@@ -11,7 +11,7 @@ A supervisor's. ``export`` and ``strays`` are reads, and only one node can conti
     note       long number | progress                       -> nothing
     export     move | long position | int bytes | id seal   -> slice
     stage      move | int piece | buffer bytes              -> string refusal | boolean open
-                                                               | at level 3, for OPEN: true
+                                                               | for OPEN: true
     strays     long position | int bytes                    -> sweep
     sweep      sweep                                        -> nothing
     hand over  move | long map version | buffer top            a part of prepare and decide
@@ -41,7 +41,7 @@ WITHDRAWN: Final = "withdrawn"
 
 CANCELLED: Final = "another call has cancelled or undone it"
 TOO_MANY: Final = f"at most {SHARDS_MAX:,} paths can be spread or placed; spread a common parent"
-TOO_OLD: Final = "not all groups are at feature level 3; repeat it after the upgrade"
+UNFINISHED_UPGRADE: Final = "the upgrade of a group is unfinished; finish it (`quorate status`)"
 """Reasons to withdraw a request."""
 
 PIN: Final = -1

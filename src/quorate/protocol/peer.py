@@ -81,13 +81,13 @@ class Hello(NamedTuple):
         version: the highest version of this protocol that it supports.
         version_min: the lowest.
         more_addresses: further peer addresses.
-        level: the highest cluster feature level that it can apply; 0 for releases without levels.
+        level: the highest cluster feature level that it can apply; 0 if the field is missing.
         began_with: fingerprint (``cluster/addresses.py``) of its own address in its log at start,
             or 0. Distinguishes an address change prepared in the log from a completed one.
         meant: the node that the sender expects at this address, or 0. Any other node must not
             accept the connection as its link.
         engine: its consensus engine; links never cross engines.
-        reports: whether it sends and reads reports (``replication/reporter.py``).
+        reports: it sends reports (``replication/reporter.py``); nodes of 0.3.0 ask for this flag.
     """
 
     cluster_id: str

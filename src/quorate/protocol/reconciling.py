@@ -1,7 +1,7 @@
 """How groups check each other, and agree on a map after a loss.
 
-All of it is for supervisors, and needs feature level 3. A ``roster`` request with a body asks for a
-report in place of the roster; an earlier release ignores the body.
+All of it is for supervisors. A ``roster`` request with a body asks for a report in place of the
+roster.
 
     roster      boolean is whole                           -> empty buffer | report
     reconcile   int step | its fields                      -> nothing
@@ -101,7 +101,6 @@ class GroupReport(NamedTuple):
         is_pledged: it was restored with all others, and has not heard from all of them.
         withholds: it still waits for the leases from before its restore.
         is_moving: it takes part in a move.
-        is_released: it runs an earlier release or a lower level, and cannot reconcile.
         policy_version: of its access policy; 0 if it has none.
     """
 
@@ -115,7 +114,6 @@ class GroupReport(NamedTuple):
     withholds: bool
     is_moving: bool
     details: Details
-    is_released: bool = False
     policy_version: int = 0
 
 
@@ -160,12 +158,8 @@ def has_missed(report: GroupReport, rank: Rank) -> bool:
 
 
 def lacks_data(report: GroupReport, shards: ShardMap) -> bool:
-    """Whether these nodes took no part in this map, and were not recovered or restored either.
-
-    A member of an earlier release does not tell which change it has prepared, so it can be one
-    behind.
-    """
-    is_behind = report.reach[1] < max(shards.version - report.is_released, 0)
+    """Whether these nodes took no part in this map, and were not recovered or restored either."""
+    is_behind = report.reach[1] < max(shards.version, 0)
     return report.doubt == Doubt.LOST or (is_behind and report.doubt != Doubt.RECOVERED)
 
 
@@ -234,17 +228,14 @@ def encode_report(report: GroupReport, *, is_whole: bool) -> bytes:
     return b"".join(rows)
 
 
-def read_report(reader: Reader) -> GroupReport:
-    """Decode that reply, also if it is a roster."""
-    if roster := reader.string():
-        inner = Reader(roster)
-        shards = read_map(inner)
-        rank, details = rank_of(shards), only_map(shards)
-        return GroupReport(0, inner.string(), rank, rank, 0, 0, False, False, False, details, True)
+def read_report(reader: Reader) -> GroupReport | None:
+    """Decode that reply; None if it is a roster, from a group whose upgrade is unfinished."""
+    if reader.string():
+        return None
     head = (reader.int32(), reader.string(), read_rank(reader), read_rank(reader), reader.int64())
     facts = (reader.int32(), reader.boolean(), reader.boolean(), reader.boolean())
     policy_version, details = reader.int64(), only_map(NO_MAP)
     if reader.at < reader.end:
         maps = (read_map(reader), read_map(reader), reader.int32())
         details = Details(*maps, read_acls(reader), read_losses(reader))
-    return GroupReport(*head, *facts, details, False, policy_version)
+    return GroupReport(*head, *facts, details, policy_version)

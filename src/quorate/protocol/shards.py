@@ -12,8 +12,7 @@ A node of a group appends its layout to the reply to ``negotiate``. When that ch
 each connection that has negotiated an event of type ``LAYOUT_EVENT`` with the layout for a path,
 before any reply that depends on the change. So a client never has to ask for the map.
 
-In a layout, the row of a pin has neither a group nor ranges. Clients of earlier releases pass over
-it: they route alike without it, and would refuse to delete a path that they know to be placed.
+In a layout, the row of a pin has neither a group nor ranges.
 """
 
 from typing import Final, NamedTuple, TypeAlias

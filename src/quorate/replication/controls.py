@@ -21,7 +21,6 @@ class LinkOpened(NamedTuple):
     """A peer's link is up; earlier messages may have been lost. The rest is from its hello."""
 
     peer: int
-    reports: bool = True
     incarnation: int = 0
 
 

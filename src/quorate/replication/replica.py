@@ -328,7 +328,7 @@ class Replica(Replicated):
         match event:
             case LinkOpened():
                 self._linked[event.peer] = event.incarnation
-                self.reporter.opened(event.peer, reports=event.reports)
+                self.reporter.opened(event.peer)
                 self.engine.step(PeerOpened(event.peer))
                 self.timekeeper.forget(event.peer)
                 if event.peer == self.leadership.leader:

@@ -5,9 +5,6 @@ per interval. So a report also tests the link that it travels on, and a new lead
 at once. The leader's own report carries the verdict (``tolerance.py``), and the signs that it sees
 against each member's health (``health.py``).
 
-A node of a release without reports is sent none. If it answers the leader and keeps up, its disk
-and its links to other such nodes are assumed to work.
-
 This is soft state of one node, and neither the log nor any client's request depends on it.
 
 Invariant: a report counts for ``FRESH_INTERVALS``, and not after the link to its sender has closed.
@@ -81,7 +78,7 @@ class Reporter:
         node_id: this node.
         configuration: the one in force; ``configured`` gives the later ones.
         settings: ``report_ms`` is the interval, and also how long a disk may stall or a member
-            trail the leader; with 0 this node acts like a release without reports.
+            trail the leader; with 0 no reports are sent, and connected peers count as sound.
     """
 
     def __init__(
@@ -96,7 +93,7 @@ class Reporter:
         self._interval_ms = settings.report_ms
         self._release = settings.release
         self._round_trip_ms_max = settings.election_timeout_ms * 3 // 4
-        self._open: dict[int, bool] = {}  # connected peers, and whether they send reports
+        self._open: set[int] = set()
         self._reasons: dict[int, str] = {}
         self._heard: dict[int, _Heard] = {}
         self._sent_ms: dict[int, int] = {}  # when each peer was last sent the present report
@@ -121,16 +118,16 @@ class Reporter:
         self._configuration = configuration
         self.changed()
 
-    def opened(self, peer: int, *, reports: bool) -> None:
-        """The link to a peer is up; ``reports``: its release sends them."""
-        self._open[peer] = reports and self._interval_ms > 0
+    def opened(self, peer: int) -> None:
+        """The link to a peer is up."""
+        self._open.add(peer)
         self._reasons.pop(peer, None)
         self._sent_ms.pop(peer, None)
         self.changed()
 
     def closed(self, peer: int) -> None:
         """The link to a peer is down."""
-        self._open.pop(peer, None)
+        self._open.discard(peer)
         self._heard.pop(peer, None)
         self._sent_ms.pop(peer, None)
         self.changed()
@@ -190,7 +187,7 @@ class Reporter:
         sends = []
         for peer in configuration.members:
             sent_ms = self._sent_ms.get(peer)
-            if self._open.get(peer) and (sent_ms is None or now_ms - sent_ms >= self._interval_ms):
+            if peer in self._open and (sent_ms is None or now_ms - sent_ms >= self._interval_ms):
                 self._sent_ms[peer] = now_ms
                 heard = self._heard.get(peer)
                 echo_ms = 0 if heard is None else heard.sent_ms + now_ms - heard.at_ms
@@ -216,7 +213,6 @@ class Reporter:
                 {"kind": each.kind, "nodes": list(each.nodes), "message": each.message}
                 for each in (() if verdict is None else verdict.weaknesses)
             ],
-            "assumed_sound": [node for node in voters if self._is_older(node)],
             "missing": [
                 node for node in voters if node != self._node_id and node not in own.linked
             ],
@@ -238,7 +234,7 @@ class Reporter:
         return now_ms - min(made_ms, default=now_ms) + unseen_ms
 
     def _for_operators(self, own: Report, now_ms: int) -> dict[str, Any]:
-        """What the reports say that does not bear on the verdict; an older release is ""."""
+        """What the reports say that does not bear on the verdict."""
         releases, outliving = {}, []
         for node in self._configuration.members:
             report = own if node == self._node_id else self._fresh(node, now_ms)
@@ -249,15 +245,13 @@ class Reporter:
                     for other, reason in report.reasons
                     if other in report.linked
                 ]
-            elif self._is_older(node):
-                releases[str(node)] = ""
         return {"releases": releases, "links_outliving_certificates": outliving}
 
     def _verdict(self, engine: EngineStatistics, own: Report, now_ms: int) -> Verdict | None:
         leader = engine.leader
         if leader == self._node_id:
             return self._decide(self._facts(engine, own, now_ms))
-        if leader == NO_LEADER or not self._interval_ms or self._is_older(leader):
+        if leader == NO_LEADER or not self._interval_ms:
             return None
         report = self._fresh(leader, now_ms)
         if report is not None and report.epoch == engine.epoch:
@@ -272,9 +266,6 @@ class Reporter:
 
     # ---- what this node knows ------------------------------------------------------------------
 
-    def _is_older(self, peer: int) -> bool:
-        return not self._open.get(peer, True)
-
     def _fresh(self, peer: int, now_ms: int) -> Report | None:
         heard = self._heard.get(peer)
         if heard is None or now_ms - heard.at_ms > FRESH_INTERVALS * self._interval_ms:
@@ -285,7 +276,7 @@ class Reporter:
         linked, reasons = [], []
         for node in _voting(self._configuration):
             reason, heard = self._reasons.get(node, ""), self._heard.get(node)
-            if self._is_older(node):
+            if node in self._open and not self._interval_ms:
                 linked.append(node)
             elif node in self._open and heard is not None:
                 if self._fresh(node, now_ms) is None:
@@ -340,10 +331,10 @@ class Reporter:
         if leader == NO_LEADER or (leader == self._node_id and not leadership.established):
             common = health.LEADERLESS
         elif leaders is not None and leaders.epoch == engine.epoch:
-            for node, kind in _signs_in(leaders):
+            for node, kind in leaders.signs or ():
                 if node in signs:
                     signs[node].append(kind)
-        elif not self._is_older(leader):
+        else:
             common = health.UNREPORTED
         if common:
             for found in signs.values():
@@ -367,7 +358,7 @@ class Reporter:
             if node != self._node_id:
                 signs = [self._condition(peer, self._fresh(node, now_ms))]
             if signs[0] == health.UNREPORTED and not self._configuration.is_voter(node):
-                signs = []  # a learner of an earlier release sends no report
+                signs = []  # a learner sends no report until its own log names it
             if peer is not None and peer.match_index < committed:
                 index, offset, since_ms = before.get(node, (-1, 0, 0))
                 if index != peer.match_index or offset != peer.snapshot_offset:
@@ -429,23 +420,10 @@ class Reporter:
         if peer is None or peer.node_id not in self._open:
             return health.ABSENT
         if report is None:
-            return "" if self._is_older(peer.node_id) else health.UNREPORTED
+            return health.UNREPORTED if self._interval_ms else ""
         if report.condition and report.condition not in tolerance.CONDITIONS:  # of a later release
             return health.UNREPORTED
         return report.condition
-
-
-def _signs_in(leaders: Report) -> list[tuple[int, str]]:
-    """Those of a leader's report; an earlier release tells them only as weaknesses."""
-    if leaders.signs is not None:
-        return list(leaders.signs)
-    weaknesses = () if leaders.verdict is None else leaders.verdict.weaknesses
-    return [
-        (node, each.kind)
-        for each in weaknesses
-        if each.kind in health.CONDITIONS
-        for node in each.nodes
-    ]
 
 
 def _voting(configuration: Configuration) -> list[int]:

@@ -41,7 +41,6 @@ class Connections:
         clients: by connection.
         handshake_due_ms: of those without a handshake; in connection order, so sorted by deadline.
         dirty: the clients that have output.
-        has_older_clients: some client of this group has negotiated that it does not route.
         full_before: those that filled their output in the last turn; it was flushed since.
     """
 
@@ -59,7 +58,6 @@ class Connections:
         self.clients: dict[int, Client] = {}
         self.handshake_due_ms: dict[int, int] = {}
         self.dirty: list[Client] = []
-        self.has_older_clients = False
         self.full_before: list[Client] = []
         self.admission = AdmissionControl(settings, budget.work)
         self.barriers = ReadBarriers()
@@ -299,10 +297,6 @@ class Connections:
         for client in self._to_close:
             self.close(client, "too many watches")
         self._to_close.clear()
-        if self.has_older_clients:
-            for client in self.dirty:
-                if isinstance(client, GroupClient) and client.is_older:
-                    client.translate_errors()
         later = self._take_surplus() if len(self.dirty) > WRITES_MAX else None
         writes = []
         for client in self.dirty:

@@ -23,7 +23,6 @@ from quorate.protocol.zookeeper import (
     encode_reply,
 )
 from quorate.service.client import Client
-from quorate.service.groups.client import GroupClient
 from quorate.tree.tree import Tree
 from quorate.tree.watching.watches import ClientWatches, Kind
 
@@ -75,8 +74,7 @@ def _execute(
 def _may_watch(client: Client, path: bytes, kind: Kind, tree: Tree) -> bool:
     group, session = tree.state.group, client.session
     assert session is not None
-    is_older = isinstance(client, GroupClient) and client.is_older
-    if group is None or (is_own_session(session.password) and not is_older):
+    if group is None or is_own_session(session.password):
         return True
     return group.sees_all(path, is_recursive=kind is Kind.RECURSIVE)
 

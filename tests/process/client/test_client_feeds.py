@@ -15,7 +15,6 @@ from quorate.tree.watching.feed_ring import RING_BYTES_MAX
 from support.behaviour import Threads
 from support.behaviour_site import WAIT_MS
 from support.harness import PATIENCE, SteadyCluster, environment, quorate_command, wait_until
-from support.releases import release_environ
 from support.services import needs_zookeeper
 
 pytestmark = pytest.mark.process
@@ -145,24 +144,12 @@ def test_the_shell_resumes_after_ctrl_c_and_ends_with_its_pipe(hosts):
             assert (shell.wait(PATIENCE), shell.stderr.read()) == (1, b"")
 
 
-def refuses_feeds(servers):
-    with quorate.connect_sync(servers) as client:
+@needs_zookeeper
+def test_zookeeper_has_no_feeds(clusters):
+    """The error says so, and the session goes on."""
+    with quorate.connect_sync(clusters["zookeeper"].servers) as client:
         session = client.session.id
         with pytest.raises(quorate.Unsupported, match="feed"), client.feed("/") as feed:
             feed.next(timeout_ms=WAIT_MS)
         assert client.exists("/")
         assert client.session.id == session
-
-
-@needs_zookeeper
-def test_zookeeper_has_no_feeds(clusters):
-    """The error says so, and the session goes on."""
-    refuses_feeds(clusters["zookeeper"].servers)
-
-
-def test_a_node_of_an_earlier_release_has_no_feeds(tmp_path):
-    """The error says so, and the session goes on."""
-    with SteadyCluster(tmp_path, 1) as cluster:
-        cluster.nodes[1].environ |= release_environ("d4f4c14a")
-        cluster.start()
-        refuses_feeds(cluster.servers)

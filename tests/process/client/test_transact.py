@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import quorate
-from support.harness import SteadyCluster
 from support.services import needs_zookeeper
 
 pytestmark = pytest.mark.process
@@ -22,35 +21,22 @@ def client(hosts):
 # ---- if_unchanged --------------------------------------------------------------------------------
 
 
-@pytest.fixture(scope="module")
-def level_1(tmp_path_factory):
-    directory = tmp_path_factory.mktemp("level-1")
-    with SteadyCluster(directory, 1, ["--feature-level-max", "1"]) as cluster:
-        cluster.start()
-        yield cluster.servers
-
-
-@pytest.fixture(params=["level 1", pytest.param("zookeeper", marks=needs_zookeeper)])
-def older(request, clusters, level_1):
-    if request.param == "zookeeper":
-        return clusters["zookeeper"].hosts(clusters["zookeeper"].new_root())
-    return level_1
-
-
-def test_an_older_service_refuses_conditions_and_update_uses_versions(older, monkeypatch):
+@needs_zookeeper
+def test_zookeeper_refuses_conditions_and_update_uses_versions(clusters, monkeypatch):
     """The connection stays, also for a first call, and ``update`` tries a condition only once."""
-    with quorate.connect_sync(older) as client:
+    hosts = clusters["zookeeper"].hosts(clusters["zookeeper"].new_root())
+    with quorate.connect_sync(hosts) as client:
         stat = client.create("/a", b"1", make_parents=True).stat
-        with pytest.raises(quorate.Unsupported, match="feature level 2"):
+        with pytest.raises(quorate.Unsupported, match="ZooKeeper lacks"):
             client.set("/a", b"2", if_unchanged=stat)
-    lazy = quorate.connect_sync(older, lazy=True, exactly_once=False)
+    lazy = quorate.connect_sync(hosts, lazy=True, exactly_once=False)
     try:
-        with pytest.raises(quorate.Unsupported, match="feature level 2"):
+        with pytest.raises(quorate.Unsupported, match="ZooKeeper lacks"):
             lazy.delete("/a", if_unchanged=stat)
         states, conditions, plain_set = lazy.states(), [], lazy.set
         with pytest.raises(quorate.Unsupported):
             lazy.transact(lambda change: change.get("/a"))
-        with pytest.raises(quorate.Unsupported, match=r"snapshot.*level 2"), lazy.snapshot():
+        with pytest.raises(quorate.Unsupported, match=r"snapshot.*ZooKeeper"), lazy.snapshot():
             pass
 
         def noted_set(*arguments, **options):

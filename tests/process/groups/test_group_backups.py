@@ -15,6 +15,7 @@ import quorate
 from quorate.cli.cluster.api import Cluster
 from quorate.cli.common import ask
 from quorate.cli.snapshot import bundle, save_groups, sources
+from quorate.protocol.cuts import WAIT_MS_MAX
 from quorate.replication.snapshots import split_header
 from quorate.tree.tree import Tree
 from support import shop
@@ -188,23 +189,17 @@ def test_a_run_does_not_take_the_cut_of_another_for_its_own(tmp_path, monkeypatc
     assert tree.znodes[b"/b"].data == b"earlier"
 
 
-@pytest.mark.parametrize("level", [3, 2])
-def test_the_cut_of_a_backup_waits_as_long_as_the_groups_are_far(tmp_path, monkeypatch, level):
-    """Groups that an earlier release may still serve are asked for no long wait."""
+def test_the_cut_of_a_backup_waits_as_long_as_the_groups_are_far(tmp_path, monkeypatch):
+    """A node refuses a wait beyond the longest."""
     step, file = sources.Node.step, tmp_path / "backup"
     monkeypatch.setattr(sources.Node, "step", lambda *given: time.sleep(0.3) or step(*given))
-    with Groups(tmp_path / "groups", options=["--feature-level-max", str(level)]) as groups:
+    with Groups(tmp_path / "groups") as groups:
         groups.start()
         nodes = sources.find_nodes(Cluster(admin_of(groups.nodes)))
-        if level == 3:
-            save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
-            assert all(node.status()["commit_wait_ms"] > 330 for node in groups.nodes)
-            return
-        monkeypatch.setattr(save_groups, "_TRIES", 1)
-        with pytest.raises(quorate.DidNotHappen, match="may take 90 below feature level 3"):
-            save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
+        save_groups.save_groups(nodes, file, datetime.now(UTC), PATIENCE, stale=False)
+        assert all(node.status()["commit_wait_ms"] > 330 for node in groups.nodes)
         with pytest.raises(quorate.DidNotHappen, match="wait must be"):
-            step(nodes[0], "cut", 1 << 30, 101)
+            step(nodes[0], "cut", 1 << 30, WAIT_MS_MAX + 1)
 
 
 def test_slow_connecting_does_not_count_against_the_cut(tmp_path, monkeypatch):
@@ -236,12 +231,12 @@ def test_a_node_is_not_given_up_for_closing_an_idle_connection(tmp_path, monkeyp
 
 
 def test_a_cluster_that_is_to_become_group_1_is_saved_as_before(tmp_path):
-    """It serves as a single cluster until all its members can found the group."""
+    """It serves as a single cluster until a node with the group's settings leads."""
     file = tmp_path / "backup"
     with Groups(tmp_path, size=2) as groups:
         cluster = groups[1]
         for node in cluster.nodes.values():
-            node.options = [*node.options[len(groups.flags(1)) :], "--feature-level-max", "1"]
+            node.options = node.options[len(groups.flags(1)) :]
         cluster.start()
         with quorate.connect_sync(cluster.servers) as client:
             client.create("/kept")

@@ -127,28 +127,6 @@ def test_a_directory_with_other_settings_serves_nobody_and_says_why(groups, told
         assert (shown.returncode, reason in shown.stdout) == (1, True)
 
 
-def test_a_member_that_keeps_its_group_from_being_founded_can_be_removed(tmp_path):
-    """Members change although nobody serves clients yet; then the group is founded.
-
-    The others save their tickets meanwhile, so that they would stay out if they were removed.
-    """
-    with Groups(tmp_path, size=3) as groups:
-        cluster = groups[1]
-        *staying, lost = cluster.nodes.values()
-        for node in cluster.nodes.values():
-            node.options = ["--feature-level-max", "1"]
-        cluster.start()
-        cluster.kill_all()
-        for node in staying:
-            node.options = [*groups.flags(1), "--id", "auto", "--rejoin-ticket", "first"]
-            node.start()
-        for node in staying:
-            wait_until((node.data / "ticket").exists, PATIENCE, "it has saved its ticket")
-        words = ("remove", str(lost.node_id), "--yes")
-        wait_until(lambda: cluster.quorate(*words).returncode == 0, PATIENCE, "it is removed")
-        wait_until(lambda: all(node.is_serving() for node in staying), PATIENCE, "the rest serve")
-
-
 def test_a_wiped_group_is_not_founded_beside_live_ones(groups):
     """If it is founded while the others are down, it waits for them, and then stays out."""
     node = groups[1].nodes[1]

@@ -90,7 +90,7 @@ def test_the_client_of_the_last_release_works_in_a_team(groups, ops):
     """It logs in after it has got its first map."""
     ops("groups", "place", "/hidden", "--to", 2)
     program = [sys.executable, "-c", RELEASED_MEMBER, groups.servers]
-    subprocess.run(program, env=environment() | release_environ("d4f4c14a"), check=True, timeout=90)
+    subprocess.run(program, env=environment() | release_environ("4e41465d"), check=True, timeout=90)
 
 
 def test_a_revocation_holds_in_a_group_that_was_down_restored_or_replaced(groups, ops, tmp_path):
@@ -118,13 +118,9 @@ def test_a_revocation_holds_in_a_group_that_was_down_restored_or_replaced(groups
 
 
 def test_a_group_joins_only_with_the_policy(groups, ops, tmp_path):
-    """One below feature level 3 is refused until it is upgraded."""
+    """It refuses strangers from then on."""
     flags = [*groups.flags(3), *ops.flags]
-    with Cluster(tmp_path / "third", 1, [*flags, "--feature-level-max", "2"]) as third:
-        third.start()
-        assert "below feature level 3" in ops("groups", "add", third.servers, code=1)
-        third.kill_all()
-        third.nodes[1].options = flags
+    with Cluster(tmp_path / "third", 1, flags) as third:
         third.start()
         ops("groups", "add", third.servers)
         assert_refused(third, "/zookeeper")

@@ -243,11 +243,11 @@ def test_a_running_client_follows_a_group_to_new_addresses(tmp_path):
 
 
 def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
-    """Nodes of 7f81bcd are upgraded in turn; writes go on, locks stay, and the client routes."""
+    """Nodes of 0.3.0 are upgraded in turn; writes go on, locks stay, and the client routes."""
     with Groups(tmp_path, count=1, size=3) as groups, ExitStack() as exits:
         cluster, first = groups[1], f"{groups.servers};"
         for node in cluster.nodes.values():
-            node.options, node.environ = [], release_environ("7f81bcd")
+            node.options, node.environ = [], release_environ("4e41465d")
         cluster.start()
         client = exits.enter_context(quorate.connect_sync(groups.servers))
         client.create("/count/child", make_parents=True)

@@ -124,9 +124,9 @@ def test_the_chart_with_machines(tmp_path: Path) -> None:
 @isolated
 def test_machines_of_the_released_chart_are_upgraded(tmp_path: Path) -> None:
     """With its values, the first rollout is already the controller's; sessions stay."""
-    released = extract("d4f4c14a", "deploy/helm/quorate", tmp_path)
+    released = extract("4e41465d", "deploy/helm/quorate", tmp_path)
     with running_site(tmp_path) as site:
-        site.kubelet.images["quorate:released"] = release_environ("d4f4c14a")
+        site.kubelet.images["quorate:released"] = release_environ("4e41465d")
         site.helm(MACHINES, "replicas=4,image.tag=released", chart=released)
         site.wait(lambda: site.has_current(4), "the released machines")
         # A released machine that a failure meets during a move may keep its removed replica.

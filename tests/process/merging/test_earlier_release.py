@@ -1,4 +1,4 @@
-"""A process of release d4f4c14a shares a merging value with edited classes of this one."""
+"""A merging value that 0.2.0 has stored, which has no names, is shared with edited classes."""
 
 import subprocess
 import sys
@@ -44,8 +44,8 @@ with quorate.connect_sync(sys.argv[1]) as client, client.merging("/edited", Sale
 """
 
 
-def test_the_earlier_release_stays_exact_beside_edited_classes(server):
-    """It makes the value, and keeps its replica open through the upgrade and the edit."""
+def test_a_value_without_names_stays_exact_through_an_edit(server):
+    """A process of 0.2.0 makes the value, and ends before this release opens it."""
 
     def start(classes, environ):
         command = [sys.executable, "-c", PROGRAM.format(**classes), server.hosts]
@@ -58,13 +58,13 @@ def test_the_earlier_release_stays_exact_beside_edited_classes(server):
 
     with start(FIRST, release_environ("d4f4c14a")) as old:
         assert add(old, "REFUND", 0) == (1, 1, 1)
-        with start(FIRST, {}) as upgraded:
-            assert add(upgraded, "REFUND", 1) == (2, 1, 1)
+    with start(FIRST, {}) as upgraded:
+        assert add(upgraded, "REFUND", 1) == (2, 1, 1)
         with start(EDITED, {}) as edited:
             assert add(edited, "REFUND", 2) == (3, 1, 1)
             assert add(edited, "CHARGE", 0) == (1, 2, 2)
             assert add(edited, "HOLD", 0) == (1, 3, 3)
-            assert add(old, "REFUND", 3) == (4, 3, 3)
-            assert add(old, "CHARGE", 1) == (2, 3, 3)
+            assert add(upgraded, "REFUND", 3) == (4, 3, 3)
+            assert add(upgraded, "CHARGE", 1) == (2, 3, 3)
             assert add(edited, "CHARGE", 2) == (3, 3, 3)
     assert [each.wait(PATIENCE) for each in (old, upgraded, edited)] == [0, 0, 0]

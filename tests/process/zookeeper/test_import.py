@@ -11,10 +11,9 @@ import pytest
 import quorate
 from quorate.client import AclEntry, Permission, Znode, sync
 from quorate.client.core import requests
-from quorate.node.versions import LEVEL_VARIABLE
 from quorate.objects.shipped import Queue
 from support.harness import PATIENCE, Cluster, environment, quorate_command, run_quorate, wait_until
-from support.services import SYSTEMS, Ensemble
+from support.services import SYSTEMS, Ensemble, needs_zookeeper
 
 pytestmark = pytest.mark.process
 
@@ -157,15 +156,13 @@ def test_an_old_counter_is_set_in_one_step(target: Ensemble, number: int) -> Non
         assert client.create(f"/new-{number}/log/", sequential=True).endswith(f"/{number}")
 
 
-@pytest.mark.parametrize("system", SYSTEMS)
-def test_a_target_without_that_step_counts_up_or_fails(
-    target: Ensemble, system: str, tmp_path: Path
-) -> None:
-    """ZooKeeper, and quorate below feature level 2. It never says equal while a counter is low."""
+@needs_zookeeper
+def test_zookeeper_as_the_target_counts_up_or_fails(target: Ensemble, tmp_path: Path) -> None:
+    """The import never says equal while a counter is low."""
     with quorate.connect_sync(target.hosts) as client:
         aged(client, "/young/log", 900)
         aged(client, "/ancient/log", 1_200_000_000)
-    other = Ensemble(system, tmp_path, size=1, **{LEVEL_VARIABLE: "1"})
+    other = Ensemble("zookeeper", tmp_path, size=1)
     with other, quorate.connect_sync(other.hosts) as client:
         done = import_once(f"{target.hosts}/young", f"{other.hosts}/young")
         assert done.returncode == 0, done.stderr

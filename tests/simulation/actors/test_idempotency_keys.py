@@ -234,18 +234,17 @@ async def test_a_command_cannot_pass_a_key_on(on):
 
 
 @staged
-async def test_a_call_with_a_key_waits_for_a_worker_that_knows_keys(on, monkeypatch):
-    """Calls without one go on."""
+async def test_a_worker_that_knows_no_keys_is_refused(on, monkeypatch):
+    """The caller gives the upgrade step, and sends it no call."""
     monkeypatch.setattr(wire, "LEVEL", 0)
     old = await on.worker(Card)
-    with pytest.raises(quorate.TimedOutBefore, match="earlier release"):
-        await card(on.client, "k", timeout_ms=300).charge(5)
-    waiting = asyncio.ensure_future(card(on.client, "k").charge(5))
-    assert await card(on.client, None).charge(1) == 1
+    for key in ("k", None):
+        with pytest.raises(quorate.Unsupported, match="upgrade them together"):
+            await card(on.client, key).charge(1)
     await old.close()
     monkeypatch.undo()
     await on.worker(Card)
-    assert await waiting == 6
+    assert await card(on.client, "k").charge(5) == 5
 
 
 @staged

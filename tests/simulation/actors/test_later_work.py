@@ -9,7 +9,6 @@ import pytest
 
 import quorate
 from process.actors.stage import stage, until
-from quorate.client.core.actors.wire import Lock
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_records import REMINDERS_BYTES_MAX, REMINDERS_MAX
 from simulation.actors.stage import staged, staged_in_two_groups
@@ -109,19 +108,6 @@ async def test_a_command_sends_a_delayed_message_with_its_save(on):
     on.skip(worker, DAY_MS)
     await on.emptied(Diary, "c", "inbox")
     assert await on.client.actor("c", Diary).read() == ["passed on"] * 2
-
-
-@staged
-async def test_no_delayed_message_is_left_to_the_save_of_an_earlier_release(on, monkeypatch):
-    """That worker would store it under a name without its date."""
-    await on.worker(Diary)
-    monkeypatch.setattr("quorate.actors.core.method_run.Lock", _OldLocks)
-    with pytest.raises(quorate.CallFailed, match="earlier release"):
-        await on.client.actor("a", Diary).pass_on("c", DAY_MS, "b")
-
-
-class _OldLocks:
-    LEGACY = SHARED = EXCLUSIVE = Lock.LEGACY
 
 
 @staged

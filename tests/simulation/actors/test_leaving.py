@@ -226,8 +226,8 @@ async def test_a_worker_that_loses_its_access_stops_and_says_why(on, loss, caplo
 
 
 @staged
-async def test_a_node_that_knows_no_policy_stops_no_worker(on, monkeypatch):
-    """Earlier releases answer the question as unimplemented."""
+async def test_a_node_that_refuses_the_question_of_exposure_stops_no_worker(on, monkeypatch):
+    """The worker asks again later."""
     monkeypatch.setitem(reads.HANDLERS, OpCode.GET_ACCESS, reads.HANDLERS[OpCode.LIST])
     await on.worker(Safe)
     await asyncio.sleep(10)

@@ -111,7 +111,7 @@ async def test_a_secret_is_useless_after_a_revocation(on, how, caplog):
 
 @guarded
 async def test_without_an_enabled_policy_a_secret_that_must_stay_still_admits(on, caplog):
-    """Workers of earlier releases needed no permission to replace it."""
+    """A stored ACL may give workers no permission to replace it."""
     await set_up(on, is_enabled=False)
     await start(on)
     await tamper(on.client, "frozen parent")

@@ -503,10 +503,11 @@ async def test_a_feed_that_is_tried_again_raises_no_outdated_refusal(cluster, an
     assert await reset(feed) == {"/r": b""}
 
 
-@in_virtual_time(replica={"level_max": 2})
-async def test_feeds_wait_for_the_upgrade_of_all_members(cluster, client):
-    """Until then they leave no trace that an older member could not read."""
-    with pytest.raises(quorate.Unsupported, match="feature level 3"):
+@in_virtual_time()
+async def test_feeds_wait_for_the_end_of_an_upgrade(cluster, client, monkeypatch):
+    """A cluster of 0.3.0 may be held at a level without feeds."""
+    monkeypatch.setattr("quorate.tree.watching.feeds.LEVEL_WITH_FEEDS", 99)
+    with pytest.raises(quorate.Unsupported, match="upgrade is unfinished"):
         await client.feed("/").next()
     assert not cluster.tree().state.feed_key
 

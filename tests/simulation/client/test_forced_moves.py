@@ -2,9 +2,6 @@
 
 import asyncio
 
-import pytest
-
-import quorate
 from quorate.lab.simulation.model.sockets import BufferedConnection, Route
 from quorate.lab.simulation.workloads.groups.namespace import address_of
 from quorate.protocol import zookeeper_client as wire
@@ -58,13 +55,3 @@ async def test_a_forced_move_leaves_the_holds_of_clients_that_follow(client):
         await client.move("/app", group=2, force=True)
         await asyncio.sleep(11)
         assert hold.is_sure
-
-
-@in_virtual_time(groups=2, replica={"level_max": 2})
-async def test_a_group_that_cannot_end_the_session_refuses_the_move(cluster, client):
-    """Its members of an earlier release would keep that session."""
-    await client.create("/app")
-    holder, _ = await attach(cluster, b"/app/lock")
-    with pytest.raises(quorate.Refused, match="feature level 3"):
-        await client.move("/app", group=2, force=True)
-    assert not holder.closed

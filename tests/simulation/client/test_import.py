@@ -45,30 +45,24 @@ async def following(cluster):
             await task
 
 
-@pytest.mark.sampled
-@pytest.mark.parametrize("level", [3, 1])
-def test_objects_are_named_and_all_else_is_copied(level):
+@in_virtual_time(objects=CLASSES)
+async def test_objects_are_named_and_all_else_is_copied(cluster, client):
     """Also one that has only a parked call; data that looks like a state is copied."""
-
-    @in_virtual_time(objects=CLASSES, replica={"level_max": level})
-    async def story(cluster, client):
-        await client.object("/old/a/stock", Stock).put("apple")
-        parked = asyncio.create_task(client.object("/old/mail", Queue).take())
-        await until(lambda: client.exists("/old/mail"))
-        await client.create("/old/a/plain")
-        await client.set("/old/a/plain", A_MAP)
-        await client.set_acl("/old/a", READ_ACL)
-        assert await imported(cluster) == [
-            Omission("/old/a/stock", OBJECT, "Stock"),
-            Omission("/old/mail", OBJECT, "Queue"),
-        ]
-        assert sorted(await client.descendants("/new")) == ["/new/a", "/new/a/plain"]
-        assert (await client.get("/new/a/plain")).data == A_MAP
-        assert (await client.get_acl("/new/a")).entries == READ_ACL
-        parked.cancel()
-        await asyncio.wait([parked])
-
-    story()
+    await client.object("/old/a/stock", Stock).put("apple")
+    parked = asyncio.create_task(client.object("/old/mail", Queue).take())
+    await until(lambda: client.exists("/old/mail"))
+    await client.create("/old/a/plain")
+    await client.set("/old/a/plain", A_MAP)
+    await client.set_acl("/old/a", READ_ACL)
+    assert await imported(cluster) == [
+        Omission("/old/a/stock", OBJECT, "Stock"),
+        Omission("/old/mail", OBJECT, "Queue"),
+    ]
+    assert sorted(await client.descendants("/new")) == ["/new/a", "/new/a/plain"]
+    assert (await client.get("/new/a/plain")).data == A_MAP
+    assert (await client.get_acl("/new/a")).entries == READ_ACL
+    parked.cancel()
+    await asyncio.wait([parked])
 
 
 @in_virtual_time(objects=CLASSES)
@@ -258,9 +252,12 @@ async def test_a_copy_keeps_a_seal_and_can_finish_one(cluster, client, other):
     await sealing
 
 
-@in_virtual_time(replica={"level_max": 1})
-async def test_a_target_without_merging_values_gets_the_data_and_is_named(cluster, client):
-    """The value works there once the feature level has risen."""
+@in_virtual_time()
+async def test_a_target_without_merging_values_gets_the_data_and_is_named(
+    cluster, client, monkeypatch
+):
+    """As ZooKeeper does."""
+    monkeypatch.setattr("quorate.cli.importing.copier.has_merging", lambda _: False)
     data = b'# quorate merging 1\nfield total\tCount\nsum ["total"]\t2\n'
     await client.create("/old/a", data, make_parents=True)
     assert await imported(cluster) == [Omission("/old/a", MERGING_VALUE)]

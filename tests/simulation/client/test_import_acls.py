@@ -1,10 +1,12 @@
 """An import from a backup, on znodes whose ACLs others have set."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 import quorate
 from quorate import OPEN_ACL, READ_ACL, AclEntry, Permission
-from quorate.cli.importing import loans
+from quorate.cli.importing import loans, object_requests
 from quorate.cli.importing.writer import Writer
 from quorate.client.values import LOAN_BEGIN, LOAN_END, acl_for_contenders
 from quorate.tree import requests
@@ -131,11 +133,14 @@ async def test_the_same_holds_for_a_spread_path(cluster, client, is_written):
     assert acls == {(entry("app"),) if is_written else OPEN_ACL}
 
 
-@in_virtual_time(replica={"level_max": 2})
-async def test_no_acl_is_replaced_where_the_nodes_cannot_tell_znodes_apart(cluster, client):
+@in_virtual_time()
+async def test_no_acl_is_replaced_where_the_nodes_cannot_tell_znodes_apart(
+    cluster, client, monkeypatch
+):
     """The data stays too."""
     saved = await replaced(cluster, client, READ_ACL, OPEN_ACL)
-    assert "feature level 3" in (await bring(cluster, saved, overwrites=True)).rest["/app"]
+    monkeypatch.setattr(object_requests, "_ask_saved", AsyncMock(return_value=None))
+    assert "ZooKeeper lacks that" in (await bring(cluster, saved, overwrites=True)).rest["/app"]
     assert contents(cluster)[b"/app"] == (b"new", OPEN_ACL, 0)
 
 
@@ -186,11 +191,11 @@ async def test_nothing_is_lent_to_a_certificate_beside_a_login(cluster, client, 
     assert seen == {entry("app"), LOAN_BEGIN, own, LOAN_END}
 
 
-def test_an_older_node_lends_nothing_to_a_certificate_either():
+def test_zookeeper_lends_nothing_to_a_certificate_either():
     """It shows no hash, so only ``auth`` could name the login."""
     acl, ann = (entry("app"),), ("digest", "ann")
     assert loans.lent(acl, Permission.CREATE, [ann])[2].scheme == "auth"
-    with pytest.raises(quorate.NoAuth, match="upgrade"):
+    with pytest.raises(quorate.NoAuth, match="SASL"):
         loans.lent(acl, Permission.CREATE, [ann, ("x509", "CN=everybody")])
 
 

@@ -372,7 +372,6 @@ async def test_an_object_that_is_larger_than_a_request_comes_back_with_its_clock
     ("target", "remark"),
     [
         ({"objects": (register(StockV2),)}, ""),
-        ({"objects": CLASSES, "replica": {"level_max": 2}}, "feature level 3"),
         ({}, "--objects"),
     ],
 )

@@ -84,7 +84,7 @@ async def test_a_pause_outlasts_the_leader_and_misses_occurrences(ann, bob, miss
 
 @in_virtual_time()
 async def test_an_order_that_nobody_would_follow_is_refused(client):
-    """A plain lock stands for a process of an earlier release."""
+    """A plain lock at the job's path takes no orders."""
     job = client.job(PATH)
     for call in (job.run_now, job.pause, job.resume, job.history):
         with pytest.raises(quorate.NoNode, match="there is no job at"):
@@ -97,7 +97,7 @@ async def test_an_order_that_nobody_would_follow_is_refused(client):
         await job.run_now()
     async with client.lock(PATH):
         for call in (job.run_now, job.pause):
-            with pytest.raises(quorate.Refused, match="earlier release"):
+            with pytest.raises(quorate.Refused, match="would ignore this"):
                 await call()
     assert await client.children(f"{PATH}/__job__") == []
 
@@ -321,13 +321,11 @@ def cut_before_taking(cluster, client):
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize(
-    ("order", "level", "runs"), [("run_now", 3, 3), ("pause", 3, 2), ("pause", 1, 2)]
-)
-def test_an_order_may_come_while_the_leader_drops_a_restored_request(order, level, runs):
+@pytest.mark.parametrize(("order", "runs"), [("run_now", 3), ("pause", 2)])
+def test_an_order_may_come_while_the_leader_drops_a_restored_request(order, runs):
     """A new request outlasts even that leader, and a pause does not revive the old one."""
 
-    @restored(replica={"level_offered": level})
+    @restored()
     async def scenario(cluster, ann):
         work = Work(seconds=1)
         await restore_with_a_request(cluster, ann, work)

@@ -12,7 +12,7 @@ from quorate.objects.shipped import KeyValue, Queue, SharedKeyValue, SharedQueue
 from quorate.tree.objects.audits import FREEZE, Audit
 from support.mutants import catches
 from support.shop import Stock
-from support.virtual_time import in_virtual_time, until
+from support.virtual_time import in_virtual_time
 
 
 @dataclass
@@ -318,22 +318,6 @@ async def test_commands_that_rest_go_on_in_the_next_session(cluster, client):
     await asyncio.sleep(0.01)
     await cluster.expire(client)
     assert await work == [2, 3, 4, 5]
-
-
-@pytest.mark.parametrize("exactly_once", [None, False])
-@in_virtual_time(objects=CLASSES, replica={"level_max": 2})
-async def test_at_feature_level_2_the_client_keeps_what_order_it_can(cluster, exactly_once):
-    """No write fails, and those that it had not sent yet do not overtake."""
-    async with cluster.connect(exactly_once=exactly_once) as client:
-        diary = client.object("/diary", Diary)
-        await client.create("/plain")
-        await until(lambda: cluster.tree().state.classes)
-        calls = [*await fill(client), *(client.set("/plain", b"") for _ in range(20))]
-        calls += [diary.write(number, HEAVY) for number in range(6)]
-        await asyncio.gather(*calls, client.create("/later"))
-        assert await diary.read() == list(range(6))
-        if exactly_once is False:  # then it sends nothing behind a command
-            assert (await client.exists("/diary")).mzxid < (await client.exists("/later")).czxid
 
 
 @pytest.mark.parametrize("seed", range(4))

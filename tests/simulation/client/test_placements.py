@@ -207,25 +207,21 @@ async def test_a_program_starts_while_a_group_is_down(cluster, client, down, fau
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("level", [2, 3])
-def test_programs_that_start_together_do_not_cancel_each_other(level):
-    """Below level 3 they also place a path back and delete it, without a pin."""
+@in_virtual_time(groups=3)
+async def test_programs_that_start_together_do_not_cancel_each_other(cluster, client):
+    """Afterwards a path can be placed back and deleted."""
 
-    @in_virtual_time(groups=3, replica={"level_max": level})
-    async def run(cluster, client):
-        async def program(number):
-            await asyncio.sleep(number / 20)
-            async with cluster.connect() as own:
-                await start(own)
+    async def program(number):
+        await asyncio.sleep(number / 20)
+        async with cluster.connect() as own:
+            await start(own)
 
-        await fill(client, "/in1")
-        await asyncio.gather(*map(program, range(10)))
-        await client.place("/in2", group=1)
-        await client.delete("/in2")
-        await client.delete("/in3")
-        assert (await client.groups()).placed == ({"/in1": 1} if level == 3 else {})
-
-    run()
+    await fill(client, "/in1")
+    await asyncio.gather(*map(program, range(10)))
+    await client.place("/in2", group=1)
+    await client.delete("/in2")
+    await client.delete("/in3")
+    assert (await client.groups()).placed == {"/in1": 1}
 
 
 @pytest.mark.long

@@ -84,15 +84,6 @@ async def test_one_stall_is_not_taken_for_distance(cluster, client):
     assert waited_ms(cluster) < 100
 
 
-@in_virtual_time(groups=2, apart_ms=150, replica={"level_max": 2})
-async def test_far_groups_give_no_snapshot_until_they_are_upgraded(cluster, client):
-    """Nodes of earlier releases refuse a long wait."""
-    await place_both(client)
-    with pytest.raises(quorate.TimedOutBefore, match="below feature level 3"):
-        await read_both(client, timeout_ms=2_000)
-    assert not cluster.tree().state.long_wait_ms
-
-
 @pytest.mark.long
 @far_apart
 @in_virtual_time(groups=3, nodes=3)

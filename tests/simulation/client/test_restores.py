@@ -74,12 +74,11 @@ def now():
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("level", [0, 1, 2, 3])
 @pytest.mark.parametrize("way", ["restore", "recover"])
-def test_no_lock_is_granted_while_an_old_holder_is_sure(level, way):
-    """Reads and plain writes are served meanwhile, at every feature level."""
+def test_no_lock_is_granted_while_an_old_holder_is_sure(way):
+    """Reads and plain writes are served meanwhile."""
 
-    @restored(nodes=3, replica={"level_offered": level})
+    @restored(nodes=3)
     async def scenario(cluster, ann):
         await ann.create("/kept")
         await back_up(cluster)
@@ -104,9 +103,9 @@ def test_no_lock_is_granted_while_an_old_holder_is_sure(level, way):
     scenario()
 
 
-@restored(nodes=3, replica={"level_offered": 0})
+@restored(nodes=3)
 async def test_neither_a_new_leader_nor_a_clock_changes_the_wait(cluster, ann):
-    """Also at level 0, where the log's time follows the wall clocks. Every node shows the rest."""
+    """Every node shows the rest of it."""
     await back_up(cluster)
     began = await restore(cluster)
     async with cluster.connect() as bob:
@@ -131,20 +130,18 @@ def forgets_the_wait_in_a_snapshot(patches):
 
 
 @catches(forgets_the_wait_in_a_snapshot)
-@restored(replica={"level_offered": 2})
-async def test_the_wait_outlasts_a_restart_and_keeps_earlier_releases_out(cluster, ann):
-    """They would grant holds. Afterwards they may join, and a restart waits no more."""
+@restored()
+async def test_the_wait_outlasts_a_restart(cluster, ann):
+    """Once it is over, a restart waits no more."""
     await back_up(cluster)
     began = await restore(cluster)
     async with cluster.connect() as bob:
         await back_up(cluster)
         await cluster.restart()
-        assert "was restored" in cluster.leader().core.why_not_level(2, "node 2")
         await bob.lock("/l").acquire()
         assert now() - began >= WAIT_SECONDS
         await cluster.restart()
         assert await bob.lock("/other").try_acquire()
-        assert cluster.leader().core.why_not_level(2, "node 2") == ""
 
 
 @restored()
@@ -361,25 +358,35 @@ def keeps_its_own_floor(patches):
 
 @pytest.mark.long
 @catches(keeps_its_own_floor)
-@restored(nodes=3, objects=SHIPPED, replica={"level_offered": 1})
-async def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(cluster, ann):
-    """Release 7f81bcd drops them from its snapshots."""
-    await ann.object("/k", SharedKeyValue).set("key", b"")
-    await back_up(cluster)
-    await restore(cluster)
-    await asyncio.sleep(WAIT_SECONDS + 1)
-    forgetful = cluster.nodes()[0].replica
-    forgetful.log_state.gaps = []
-    forgetful._restore_wait.follow(forgetful.log_state)
-    for node in cluster.nodes():
-        node.replica.timekeeper.set_limits(LEVEL_MAX, 0)
-    await until(lambda: forgetful.log_state.level == LEVEL_MAX)
-    async with cluster.connect() as bob:
-        revision = await bob.object("/k", SharedKeyValue).set("key", b"")
-        await asyncio.sleep(0.1)
-        copies = [node.core._state.znodes[b"/k"].instance for node in cluster.nodes()]
-        assert [each.live_object().revision for each in copies] == [revision] * 3
-        assert revision > BLIND_STEP
+def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(monkeypatch):
+    """A stored snapshot of level 1 may lack them. The nodes first write a log of that level."""
+
+    def serve_from(level):
+        for module in ("replication.replica", "replication.timekeeper", "service.server"):
+            monkeypatch.setattr(f"quorate.{module}.LEVEL_MIN", level)
+
+    @restored(nodes=3, objects=SHIPPED, replica={"level_offered": 1})
+    async def scenario(cluster, ann):
+        await ann.object("/k", SharedKeyValue).set("key", b"")
+        await back_up(cluster)
+        await restore(cluster)
+        await asyncio.sleep(WAIT_SECONDS + 1)
+        forgetful = cluster.nodes()[0].replica
+        forgetful.log_state.gaps = []
+        forgetful._restore_wait.follow(forgetful.log_state)
+        serve_from(LEVEL_MAX)
+        for node in cluster.nodes():
+            node.replica.timekeeper.set_limits(LEVEL_MAX, 0)
+        await until(lambda: forgetful.log_state.level == LEVEL_MAX)
+        async with cluster.connect() as bob:
+            revision = await bob.object("/k", SharedKeyValue).set("key", b"")
+            await asyncio.sleep(0.1)
+            copies = [node.core._state.znodes[b"/k"].instance for node in cluster.nodes()]
+            assert [each.live_object().revision for each in copies] == [revision] * 3
+            assert revision > BLIND_STEP
+
+    serve_from(1)
+    scenario()
 
 
 @catches(keeps_the_counters_of_the_backup)

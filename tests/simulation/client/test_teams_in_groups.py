@@ -102,23 +102,6 @@ async def test_a_group_with_an_older_policy_misroutes_no_hold(cluster):
         assert hold.is_sure
 
 
-@in_groups
-async def test_a_client_that_knows_no_scopes_keeps_its_hold_until_the_groups_agree(
-    cluster, monkeypatch
-):
-    """Those of earlier releases take the hidden row for a move, and its return for another."""
-    monkeypatch.setattr(ShardMap, "completed", lambda self, *_: self)
-    async with two_teams(cluster) as (_, a, b):
-        hold = await hold_under_a_grant_that_group_3_lacks(cluster, a, b)
-        await asyncio.sleep(1)
-        assert await a.lock("/a/far/lock").try_acquire() is None
-        await set_policy(cluster)
-        await asyncio.sleep(30)
-        assert hold.is_sure
-        await hold.release()
-        assert await a.lock("/a/far/lock").try_acquire()
-
-
 def signs_nothing(patches):
     patches.put(Router, "sign", lambda _self, _home, number: number)
 

@@ -21,9 +21,12 @@ async def test_update_does_not_overwrite_a_recreated_znode(cluster, ann, bob):
     assert ((await update).data, seen) == (b"new!", [b"1", b"new"])
 
 
-@in_virtual_time(replica={"level_offered": 1})
-async def test_a_condition_that_waits_for_the_session_is_refused_by_an_older_service(cluster):
+@in_virtual_time()
+async def test_a_condition_that_waits_for_the_session_is_refused_where_it_is_unknown(
+    cluster, monkeypatch
+):
     """The calls behind it go on."""
+    monkeypatch.setattr("quorate.tree.requests.LEVEL_WITH_GROUPS", 99)
     async with cluster.connect(wait=False) as client:
         stat = quorate.Stat(*[0] * len(quorate.Stat._fields))
         made = client.set("/", b"", if_unchanged=stat), client.exists("/missing")

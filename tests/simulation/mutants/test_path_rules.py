@@ -1,6 +1,6 @@
 """What is written to a recipe's path stays, and unused paths go: real clients on simulated nodes.
 
-Level 1 stands for every service on which the client has to remove the paths itself.
+Nodes that refuse the mode of a recipe's path stand for ZooKeeper, where the client removes it.
 """
 
 from functools import partial
@@ -21,22 +21,24 @@ from support.ensemble import SimulatedClient
 from support.ensemble_stories import agree, crash_and_restart, started
 from support.mutants import catches, must_fail
 
-LEVELS = pytest.mark.parametrize("level", [1, 2])
 ACL = (quorate.AclEntry(29, "world", "anyone"),)
+
+
+@pytest.fixture
+def no_recipe_paths(monkeypatch):
+    monkeypatch.setattr("quorate.tree.writes.LEVEL_WITH_RECIPE_PATHS", 99)
 
 
 class Scene:
     """Ann takes locks, and Bob writes."""
 
-    def __init__(self, level, seed=1):
+    def __init__(self, seed=1):
         settings = ServerSettings(
-            replica=ReplicaSettings(level_max=level, digest_interval=8),
+            replica=ReplicaSettings(digest_interval=8),
             service=ServiceSettings(reap_interval_ms=1_000, ttl_interval_ms=1_000),
         )
         self.ensemble = started(seed, settings=settings)
         self.ann, self.bob = (SimulatedClient(self.ensemble, name) for name in ("ann", "bob"))
-        hosts = self.ensemble.hosts.values()
-        self.until(lambda: all(host.core.replica.log_state.level == level for host in hosts))
 
     def until(self, condition):
         self.ensemble.run_until(condition, 60_000_000)
@@ -86,11 +88,13 @@ def sweeps_without_looking(patches):
 
 
 @pytest.mark.sampled
-@LEVELS
+@pytest.mark.parametrize("nodes_reap", [False, True])
 @pytest.mark.parametrize("seed", range(5))
-def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
+def test_acknowledged_writes_stay_and_unused_paths_go(request, nodes_reap, seed):
     """Writes come while the lock is held and at any time after it, and the leader crashes."""
-    scene = Scene(level, seed)
+    if not nodes_reap:
+        request.getfixturevalue("no_recipe_paths")
+    scene = Scene(seed)
     bob, rng, writes = scene.bob, scene.ensemble.world.rng("writes"), {}
     for number in range(12):
         path = f"/{number}"
@@ -101,29 +105,31 @@ def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
         if number < 3:
             bob.ask(write)
         else:
-            span_us = 1_500_000 if level == 2 else 1_500 * IDLE_MS
+            span_us = 1_500_000 if nodes_reap else 1_500 * IDLE_MS
             scene.ensemble.world.after(rng.draw(span_us), partial(bob.send, write))
         scene.release(contender)
     scene.use("/unused")
     crash_and_restart(scene.ensemble, scene.ensemble.leader(), 300_000)
-    scene.idle(5_000 if level == 2 else 2 * IDLE_MS)
+    scene.idle(5_000 if nodes_reap else 2 * IDLE_MS)
     assert scene.paths() == {name for name, write in writes.items() if not bob.outcomes[write][1]}
     agree(scene.ensemble)
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(
-    ("mutant", "level"),
-    [(reaps_a_written_path, 2), (makes_a_container, 1), (sweeps_without_looking, 1)],
+    ("mutant", "nodes_reap"),
+    [(reaps_a_written_path, True), (makes_a_container, False), (sweeps_without_looking, False)],
 )
-def test_without_its_rule_an_acknowledged_write_goes(mutant, level):
+def test_without_its_rule_an_acknowledged_write_goes(request, mutant, nodes_reap):
     """The first seed shows it."""
-    must_fail(mutant, lambda: test_acknowledged_writes_stay_and_unused_paths_go(level, 0))
+    must_fail(
+        mutant, lambda: test_acknowledged_writes_stay_and_unused_paths_go(request, nodes_reap, 0)
+    )
 
 
 def race(*writes):
     """Bob's writes come between the sweeper's last look and its delete."""
-    scene, look, looks = Scene(1), Sweeper._is_untouched, []
+    scene, look, looks = Scene(), Sweeper._is_untouched, []
 
     def look_and_lag(self, children):
         is_untouched = yield from look(self, children)
@@ -151,6 +157,7 @@ def sweeps_any_version(patches):
     patches.put(requests, "delete", lambda wire_path, path, _: delete(wire_path, path, None))
 
 
+@pytest.mark.usefixtures("no_recipe_paths")
 @catches(sweeps_any_version)
 def test_data_that_overtakes_the_sweeper_stays():
     """The delete names the version."""
@@ -167,6 +174,7 @@ def sweeps_by_the_version_alone(patches):
     patches.put(Sweeper, "_take_part", take_part)
 
 
+@pytest.mark.usefixtures("no_recipe_paths")
 @catches(sweeps_by_the_version_alone)
 def test_another_znode_at_the_same_path_stays():
     """Although its version is 0 too."""
@@ -182,10 +190,11 @@ def never_sweeps(patches):
     patches.put(MadePaths, "add", lambda *_: None)
 
 
+@pytest.mark.usefixtures("no_recipe_paths")
 @catches(never_sweeps)
 def test_a_closing_client_removes_its_own_paths_only():
     """Also that of a hold whose work ends meanwhile."""
-    scene = Scene(1)
+    scene = Scene()
     scene.bob.wait(scene.bob.create("/bobs"))
     for path in ("/bobs", "/anns"):
         scene.use(path)
@@ -197,10 +206,11 @@ def test_a_closing_client_removes_its_own_paths_only():
     assert scene.paths() == {"bobs"}
 
 
+@pytest.mark.usefixtures("no_recipe_paths")
 @pytest.mark.long
 def test_a_path_stays_while_it_is_used():
     """A repeated acquire finds it, and another client's hold only puts the removal off."""
-    scene = Scene(1)
+    scene = Scene()
     scene.use("/p")
     czxid = scene.bob.get("/p").stat.czxid
     for _ in range(2):
@@ -214,10 +224,11 @@ def test_a_path_stays_while_it_is_used():
     assert not scene.paths()
 
 
+@pytest.mark.usefixtures("no_recipe_paths")
 def test_a_client_remembers_few_paths(monkeypatch):
     """The oldest go early."""
     monkeypatch.setattr(made_paths, "PATHS_MAX", 2)
-    scene = Scene(1)
+    scene = Scene()
     for name in "abcd":
         scene.use(f"/{name}")
     scene.idle(500)

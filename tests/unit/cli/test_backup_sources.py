@@ -11,10 +11,8 @@ from click.testing import CliRunner, Result
 
 from quorate.cli.cluster.api import Cluster
 from quorate.cli.snapshot.save import command
-from quorate.cli.snapshot.sources import confirmed_index
 from quorate.cli.snapshot.status import inspect_backup
 from quorate.consensus.configuration import Configuration
-from quorate.errors import NoQuorum
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.snapshots import encode_header
@@ -24,9 +22,8 @@ PAYLOAD = b"".join([encode_header(LogState(1), AppliedBatches()), *Tree().snapsh
 
 
 def page(node: int, **changes: Any) -> dict[str, Any]:
-    leadership = {"leader": 1, "epoch": 4, "serving": True, "voters": [1, 2, 3]}
-    indexes = {"commit_index": 9, "applied_index": 9}
-    return {"node_id": node, "cluster_id": "cc" * 16, **leadership, **indexes, **changes}
+    progress = {"serving": True, "epoch": 4, "applied_index": 9, "report_age_ms": 0}
+    return {"node_id": node, "cluster_id": "cc" * 16, **progress, **changes}
 
 
 @dataclass
@@ -34,7 +31,6 @@ class Scripted:
     """A node. ``refusals``: codes with which it answers the next requests that begin so."""
 
     status: dict[str, Any]
-    has_barrier: bool = True
     refusals: dict[str, list[int]] = field(default_factory=dict)
     asked: list[str] = field(default_factory=list)
 
@@ -50,7 +46,6 @@ class Scripted:
             members = Configuration.of([1, 2, 3]).encode().hex()
             content = {**content, "index": content["applied_index"], "configuration": members}
             content |= {"bytes": len(PAYLOAD), "compressed": False}
-            content["fresh"] = self.has_barrier and "fresh" in line
         return 200, json.dumps(content).encode()
 
 
@@ -100,30 +95,9 @@ def test_addresses_of_two_clusters_are_refused(save: Any) -> None:
     assert "different clusters" in str(save(nodes).exception)
 
 
-def test_a_node_without_a_barrier_needs_a_majority_and_its_commit_index(save: Any) -> None:
-    """An earlier release is not believed on its own, nor while it lags, and gets no report."""
-    leader, follower = (Scripted(page(node), has_barrier=False) for node in (1, 2))
-    assert "cannot prove" in str(save([leader]).exception)
-    leader.refusals, follower.status["applied_index"] = {"POST": [507]}, 8
-    assert "has not applied entry 9" in str(save([leader, follower], "--wait", "0").exception)
-    assert save([leader, follower]).exit_code == 0
-    assert "POST /snapshot?saved=1" not in leader.asked
-
-
-@pytest.mark.parametrize(
-    "pages",
-    [
-        [page(1), page(1)],
-        [page(2), page(3)],
-        [page(1, serving=False), page(2)],
-        [page(1), page(2, epoch=5)],
-        [page(1), page(2, leader=0)],
-        [page(1), page(4)],
-        [page(1, outgoing=[1, 4, 5]), page(2)],
-    ],
-    ids=["twice", "no leader", "elected", "deposed", "cut off", "learner", "joint"],
-)
-def test_pages_that_do_not_prove_a_leader(pages: list[dict[str, Any]]) -> None:
-    """A majority of each half must follow an established leader in its epoch."""
-    with pytest.raises(NoQuorum):
-        confirmed_index(pages)
+def test_a_node_of_a_release_before_0_3_0_is_refused(save: Any) -> None:
+    """It might ignore the request for a fresh snapshot."""
+    node = Scripted(page(1))
+    del node.status["report_age_ms"]
+    assert "upgrade them together" in str(save([node]).exception)
+    assert node.asked == ["GET /status"]

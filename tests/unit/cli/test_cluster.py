@@ -38,6 +38,8 @@ def page(**more: Any) -> dict[str, Any]:
         "change_failed": "",
         "tolerates": 1,
         "weaknesses": [],
+        "unhealthy": [],
+        "report_age_ms": 0,
         "failures_tolerated_when_whole": 1,
         "members": [member(2), member(3)],
         "cluster": {"1": "a:1", "2": "b:2", "3": "c:3", "4": "d:4"},
@@ -79,7 +81,8 @@ def test_what_is_not_as_it_should_be_is_reported() -> None:
         "node 3 does not answer (voter)",
         "with all 3 voters healthy it would tolerate 1",
     ]
-    behind = page(last_index=9000, members=[member(2, 9000), member(3, 1500)])
+    lag = [{"node_id": 3, "kind": "lagging", "message": "node 3 lags"}]
+    behind = page(last_index=9000, members=[member(2, 9000), member(3, 1500)], unhealthy=lag)
     assert states(behind)[3] == "7,500 entries behind"
     learner = describe(page(learners=[4], members=[member(2), member(3), member(4)]))
     assert "node 4 is a learner and in step: it can be promoted at any time" in learner.notes

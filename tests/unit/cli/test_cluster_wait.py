@@ -10,7 +10,7 @@ from quorate.cli.cluster import show, wait
 from quorate.cli.cluster.nodes import complete, differences
 from quorate.cli.cluster.view import describe
 from quorate.cli.main import cli
-from quorate.errors import NoQuorum
+from quorate.errors import NoQuorum, Refused
 
 
 def leaders_page(*silent: int, voters: int = 3, **changes: Any) -> dict[str, Any]:
@@ -29,6 +29,8 @@ def leaders_page(*silent: int, voters: int = 3, **changes: Any) -> dict[str, Any
         "voters": list(range(1, voters + 1)),
         "tolerates": max(0, whole - len(silent)),
         "weaknesses": [],
+        "unhealthy": [],
+        "report_age_ms": 0,
         "failures_tolerated_when_whole": whole,
         "change_under_way": "",
         "change_failed": "",
@@ -122,7 +124,7 @@ def test_it_may_be_content_with_less(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_settings_that_differ_are_named() -> None:
-    """With the nodes that have each value; what an older node does not tell is no difference."""
+    """With the nodes that have each value; what a node does not tell is no difference."""
     pages = {"a:1": node_page(1), "b:1": node_page(2), "c:1": node_page(3, settings={})}
     assert complete(describe(leaders_page()), pages).settings_differ == {}
     pages["c:1"] = node_page(3, settings={"heartbeat": "50ms"})
@@ -133,19 +135,23 @@ def test_settings_that_differ_are_named() -> None:
 
 
 def test_a_full_disk_and_a_foreign_node() -> None:
-    """A leader of an older release does not know of the one; the other is not its business."""
-    older = leaders_page(failures_tolerated=1)
-    del older["tolerates"], older["weaknesses"]
+    """A member's own page shows the one before the leader knows; the other is only noted."""
     pages = {
         "b:1": node_page(2, disk_full=True),
         "x:1": node_page(3, cluster_id="c2", disk_full=True),
     }
-    found = complete(describe(older), pages)
-    assert found.failures_tolerated == 0
-    assert any("older release" in note for note in found.notes)
+    found = complete(describe(leaders_page()), pages)
     assert {member.node_id: member.state for member in found.members}[2] == "disk full"
     assert "these addresses belong to 2 clusters (b:1 in c1; x:1 in c2)" in found.notes
     assert wait.why_wait(found, None) == ["node 2: disk full"]
+
+
+def test_the_page_of_a_release_before_0_3_0_is_refused() -> None:
+    """It lacks the members' health, so the command gives the upgrade step and no verdict."""
+    page = leaders_page(node_id=1)
+    del page["report_age_ms"], page["unhealthy"]
+    with pytest.raises(Refused, match=r"node 1 .* upgrade them together"):
+        describe(page)
 
 
 def test_a_full_disk_that_the_leader_knows_counts_once() -> None:

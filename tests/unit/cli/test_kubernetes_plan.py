@@ -48,9 +48,11 @@ def page(count: int, *, silent: tuple[int, ...] = (), **more: Any) -> dict[str, 
         "members": members,
         "cluster": {str(n): f"q-{n - 11}.q-peers:2281" for n in ids},
         "priorities": {},
-        "failures_tolerated": (count - 1) // 2 - len(silent),
+        "report_age_ms": 0,
+        "tolerates": (count - 1) // 2 - len(silent),
         "failures_tolerated_when_whole": (count - 1) // 2,
         **dict.fromkeys(("learners", "outgoing", "next_voters", "witnesses", "catching_up"), ()),
+        **dict.fromkeys(("weaknesses", "unhealthy"), ()),
         **dict.fromkeys(("change_under_way", "change_failed"), ""),
         **more,
     }
@@ -93,7 +95,7 @@ def test_the_order_of_a_rollout(states: str, ordinal: int) -> None:
         (page(5, silent=(12,)), "node 12"),
         (page(5, weaknesses=weakness(12, 13)), "no link"),
         (page(5, change_under_way="adding 16"), "adding 16"),
-        (page(5, failures_tolerated=0), "node 11"),
+        (page(5, tolerates=0), "node 11"),
         (page(4), "q-4 is not a member"),
         ("no leader", "no leader"),
     ],
@@ -137,7 +139,7 @@ def test_members_elsewhere_are_left_alone(address: str) -> None:
 
 
 def test_a_cluster_grows_after_its_rollout() -> None:
-    """A leader of an older release admits no pod, and a waiting pod would block the rollout."""
+    """A new pod that waits to be admitted would block the rollout."""
     assert next_step(nodes("old-ready ready ready", 5), page(3)).action == "evict"
     assert next_step(nodes("ready " * 3, 5), page(3)).action == "scale"
     assert next_step(nodes("unready " * 3, 5), "no pod is ready").action == "scale"

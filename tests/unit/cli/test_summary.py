@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli.common import ask, messages
+from quorate.cli.common import ask
 from quorate.cli.main import cli
 from quorate.cli.status import command as status
 from quorate.cli.status.summary import ClusterStatus, summarise
@@ -68,25 +68,11 @@ def test_without_a_quorum_the_missing_voters_are_named() -> None:
     assert found.notes == ["node 2 has no link to node 3 at c:3: no"]
 
 
-def test_under_an_older_leader_a_full_disk_counts_as_a_failure() -> None:
-    """Its node answers the leader, which does not know, and stores nothing."""
-    older = server("leader", failures_tolerated=1, voters=3)
-    silent = {
-        "zk_quorate_cluster_id": ONE,
-        "zk_quorate_disk_full": "1",
-        "zk_quorate_role": "follower",
-    }
-    for full in (server(disk_full=1), silent):
-        found = summarise([("a:1", older), ("b:1", server()), ("c:1", full)])
-        assert found.failures_tolerated == 0
-        assert found.notes == [
-            "the disk of c:1 is full: it stores no writes and counts as a failure",
-            messages.OLDER_LEADER,
-        ]
-    both = summarise([("a:1", older), ("b:1", server(disk_full=1)), ("c:1", silent)])
-    assert "the disk of b:1, c:1 is full: no majority can store anything" in both.notes[0]
-    learner = silent | {"zk_quorate_role": "learner"}
-    assert summarise([("a:1", older), ("d:1", learner)]).failures_tolerated == 1
+def test_without_envi_the_figure_of_the_leader_counts() -> None:
+    """``four_letter_words`` may allow only ``mntr``."""
+    figures = server("leader", failures_tolerated=1, voters=5) | {"zk_synced_followers": "4"}
+    found = summarise([("a:1", figures), ("b:1", server())])
+    assert (found.failures_tolerated, found.notes) == (1, [])
 
 
 def test_servers_of_two_clusters() -> None:
@@ -166,12 +152,11 @@ def test_silence_has_a_reason_and_names_are_whole(monkeypatch: pytest.MonkeyPatc
 def test_held_back_classes_and_frozen_objects_are_shown() -> None:
     """From what the leader tells anyone, which has no path in it."""
     objects = [{"name": "Stock", "waiting": "/secret cannot be"}, {"name": "Till", "waiting": ""}]
-    objects = [each | {"behaviour": 2 - number} for number, each in enumerate(objects)]
+    objects = [each | {"behaviour": 2} for each in objects]
     reported = envi(objects=objects, objects_frozen=["/secret"])
     assert "secret" not in str(reported)
-    held, first, frozen = summarise([("a:1", leader() | reported)]).notes
+    held, frozen = summarise([("a:1", leader() | reported)]).notes
     assert held.startswith("the new code of Stock is held back; `objects` in /status")
-    assert first.startswith("classes with the behaviour of release 7f81bcd: Till ")
     assert frozen.startswith("frozen objects: 1; `objects_frozen` in /status")
 
 

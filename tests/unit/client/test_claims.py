@@ -198,7 +198,7 @@ def test_ephemerals_are_listed_after_their_claim():
 
 
 def test_a_cut_that_is_unsupported_repeats_no_other_write():
-    """A cluster below feature level 2 has applied the numbered write behind it."""
+    """A cluster whose upgrade is unfinished has applied the numbered write behind it."""
     story = GroupStory(connect=False)
     story[1].layout = None
     story[1].accept()

@@ -50,7 +50,7 @@ def test_a_period_counts_from_1970():
     ],
 )
 def test_the_text_in_records_stays(cron, stored):
-    """Another text would count as another schedule beside an earlier release."""
+    """Another text would count as another schedule than the stored one."""
     assert schedule_of(None, cron, "Asia/Tokyo").text == f"cron {stored} Asia/Tokyo"
 
 

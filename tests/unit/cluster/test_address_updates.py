@@ -62,7 +62,7 @@ def test_a_follower_waits_longer_than_the_leader():
 
 
 def test_linked_peers_are_asked_where_missing_members_are():
-    """An earlier release refuses the question, which does no harm."""
+    """A peer that refuses the question does no harm."""
     node, other = ScriptedNode(), ScriptedNode()
     node.dial_non_members, node.learn_addresses, node.members_missing = Mock(), Mock(), lambda: [3]
     node.link(4, Address("d", 4))

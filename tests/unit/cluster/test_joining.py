@@ -13,11 +13,11 @@ SETTINGS = JoinSettings(("down:1", "a:1"), "voter", 1)
 
 
 def test_a_new_directory_starts_at_the_incarnation_that_the_leader_names():
-    """Leaders of older releases name none: then it starts at 1, as they expect."""
+    """An answer that names none is refused."""
     answer, disk = {"code": 200}, VirtualDisk()
     script = Script({"a:1": lambda _: answer})
-    identity = script.run(ask_permission(disk, 4, "d:4", SETTINGS))
-    assert (identity.incarnation, identity.files_id.hex()) == (0, PEER.cluster_id)
+    with pytest.raises(SettingsError, match="invalid incarnation"):
+        script.run(ask_permission(disk, 4, "d:4", SETTINGS))
     assert script.asked[0][1]["incarnation"] == 0
     answer |= {"first_incarnation": (3 << 40) + 1, "files_id": "f1" * 16}
     identity = script.run(ask_permission(disk, 4, "d:4", SETTINGS))

@@ -209,24 +209,9 @@ def test_an_id_that_the_log_knows_is_refused_by_a_leader_that_met_nobody(
     assert leader.changes == []
 
 
-def test_nodes_of_older_releases_join_where_their_numbers_are_new() -> None:
-    """They do not say which start they are, and begin at 1."""
-    older = {key: value for key, value in JOIN.items() if key != "incarnation"}
-    leader = ScriptedNode()
-    assert leader.ask(older)["code"] == 202
-    again = ScriptedNode(met={4: b"\4" * 16})  # its addition was given up
-    leader.rows = again.rows = {4: 3}
-    assert again.ask(older)["code"] == 202
-    assert "was used before" in leader.ask(older)["words"]
-
-
-def test_nodes_of_older_releases_cannot_join_a_recovered_cluster() -> None:
-    """They could not read the snapshots of its members, whose files are older than the cluster."""
-    older = {key: value for key, value in JOIN.items() if key != "incarnation"}
+def test_a_node_that_joins_a_recovered_cluster_learns_the_id_of_its_files() -> None:
+    """It must read the snapshots of the members, whose files are older than the cluster."""
     leader = ScriptedNode(files_id="f1")
-    refused = leader.ask(older | {"dry_run": True})
-    assert refused["code"] == 409
-    assert "start the node with the release of the cluster's members" in refused["words"]
     answer = leader.ask(JOIN | {"dry_run": True, "incarnation": 0})
     assert (answer["code"], answer["files_id"]) == (200, "f1")
 

@@ -41,14 +41,11 @@ def test_who_may_have_an_id(row: int, incarnation: int | None, claim: Claim) -> 
     assert check_claim(row, ERA, incarnation) is claim
 
 
-def test_where_older_releases_wrote_no_rows_links_are_remembered() -> None:
-    """Their directories all begin at 1, so only the directory id tells them apart."""
+def test_where_the_log_has_no_row_links_are_remembered() -> None:
+    """Stored directories may all begin at 1, so only the directory id tells them apart."""
     assert check_claim(0, 0, 1, is_known=False) is Claim.USED
-    assert check_claim(7, 0, None, is_known=False) is Claim.USED
-    assert check_claim(7, 0, None, is_known=True) is Claim.GRANTED
-    assert check_claim(7, 0, None) is Claim.USED
-    assert check_claim(0, 0, None) is Claim.GRANTED
-    assert check_claim(closing_incarnation(0), 0, None, is_known=True) is Claim.CLOSED
+    assert check_claim(0, 0, 1, is_known=True) is Claim.GRANTED
+    assert check_claim(closing_incarnation(0), 0, 1, is_known=True) is Claim.CLOSED
 
 
 def test_a_removed_member_does_not_slip_in_before_its_id_is_closed() -> None:

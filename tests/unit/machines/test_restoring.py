@@ -51,14 +51,10 @@ def test_an_offer_for_a_group_with_a_leader_never_counts():
     assert list(plan.groups[2].wanted) == [1, 2, 3]
 
 
-@pytest.mark.parametrize(
-    ("change", "said"),
-    [({"offers": {2: 11}}, "only one of m1, m2"), ({"disk_bytes": None}, "upgrade m2")],
-)
-def test_an_offer_waits_for_the_operator(change, said):
-    """Beside a second one, or a machine of an earlier release."""
+def test_an_offer_beside_a_second_one_waits_for_the_operator():
+    """The coordinator names both machines."""
     plan, seen = offered()
-    assert said in wait(plan, seen | {"m2": replace(seen["m2"], **change)})
+    assert "only one of m1, m2" in wait(plan, seen | {"m2": replace(seen["m2"], offers={2: 11})})
     assert not plan.groups[2].restored
 
 

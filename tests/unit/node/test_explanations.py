@@ -8,10 +8,9 @@ from quorate.node.admin.explanations import missing_links, warnings
 from quorate.transports.failures import why, with_names
 
 
-def test_a_node_of_an_older_release_misses_the_voters_that_it_has_no_link_to() -> None:
-    """Both halves of a joint configuration count; learners do not."""
-    status = {"node_id": 1, "voters": [1, 2, 4], "outgoing": [1, 2, 3], "learners": [5]}
-    assert missing_links(status | {"linked": [2], "cluster": {"3": "c:3"}}) == [
+def test_a_node_names_the_voters_that_it_has_no_link_to() -> None:
+    """With the address, where it knows one."""
+    assert missing_links({"node_id": 1, "missing": [3, 4], "cluster": {"3": "c:3"}}) == [
         "node 1 has no link to node 3 at c:3",
         "node 1 has no link to node 4",
     ]
@@ -19,11 +18,10 @@ def test_a_node_of_an_older_release_misses_the_voters_that_it_has_no_link_to() -
 
 
 def test_an_upgrade_shows_who_is_behind_and_why() -> None:
-    """Equal releases are no news; a setting is told apart from an old release and from silence."""
-    assert warnings({"releases": {"1": "0.2.0", "2": "0.2.0"}}) == []
+    """Equal releases are no news; a setting is told apart from a release and from silence."""
+    assert warnings({"releases": {"1": "0.4.0", "2": "0.4.0"}}) == []
     status = {
-        "releases": {"1": "0.2.0", "2": "0.2.0", "3": ""},
-        "assumed_sound": [3],
+        "releases": {"1": "0.4.0", "2": "0.4.0", "3": "0.3.0"},
         "leader": 3,
         "members": [{"node_id": node, "active": node != 4} for node in (1, 2, 4)],
         "feature_level": 1,
@@ -31,8 +29,7 @@ def test_an_upgrade_shows_who_is_behind_and_why() -> None:
         "feature_level_held_by_setting": [1, 2],
     }
     assert warnings(status) == [
-        "releases differ: 0.2.0 on nodes 1, 2; an older release on node 3",
-        "assumed to work, for lack of reports: disk and links of node 3",
+        "releases differ: 0.4.0 on nodes 1, 2; 0.3.0 on node 3",
         (
             "the feature level is held at 1 by nodes 1, 2 (feature_level_max) and "
             "node 3 (no higher level offered) and node 4 (no answer)"

@@ -53,7 +53,7 @@ async def polling():
     ("what", "polls_max", "dials"), [("status", 4, 2), ("status", 1, 6), ("change", 4, 6)]
 )
 def test_only_polls_share_a_connection(monkeypatch, what, polls_max, dials):
-    """A node of an earlier release closes it after one answer."""
+    """The node that answers closes it after so many of them."""
     monkeypatch.setattr(requests, "_POLLS_MAX", polls_max)
 
     async def story():

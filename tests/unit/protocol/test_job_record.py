@@ -87,7 +87,7 @@ def test_the_history_keeps_a_failure_through_later_runs() -> None:
 
 
 def test_the_longest_history_is_still_a_record() -> None:
-    """Earlier releases take longer data for none, and would start the job as a new one."""
+    """A reader takes longer data for none, and would start the job as a new one."""
     text = "\x01" * 1_000
     record = after_runs([f"{number}{text}" for number in range(5)], by=text)
     data = encode(record._replace(schedule=text))

@@ -527,27 +527,13 @@ def test_a_new_map_comes_before_the_replies_that_depend_on_it():
     assert [reply.error for reply in plain.replies()] == [ErrorCode.NO_AUTH]
 
 
-def test_an_older_client_of_quorate_is_treated_as_one_of_zookeeper(group):
+def test_a_client_of_quorate_that_cannot_route_is_cut_off(group):
     """It would take MOVED for an unknown outcome, and miss the events of other groups."""
-    group.do(hand_over(group, b"/a"))
     older = group.connected(2, password=OWN_CLIENT)
     negotiate = zk.Part(OpCode.NEGOTIATE, encode_negotiate(0, ("", 0), ("", 0), routes=False))
-    assert parse_granted(older.ask(negotiate.frame(1))[0].body).layout is None
-    watch = zk.Part(OpCode.ADD_WATCH, encode_buffer(b"/") + INT.pack(1))
-    for part in (zk.set_data(b"/a", b""), zk.get(OpCode.GET_DATA, b"/a"), watch):
-        older.send(part.frame(2))
-        group.run()
-        assert [reply.error for reply in older.replies()] == [ErrorCode.NO_AUTH]
-
-
-def test_an_older_clients_watch_fires_when_its_path_leaves(group):
-    """It reads again, and learns that the path is no longer there."""
-    older = group.connected(2, password=OWN_CLIENT)
-    negotiate = zk.Part(OpCode.NEGOTIATE, encode_negotiate(0, ("", 0), ("", 0), routes=False))
-    for part in (negotiate, zk.Part(OpCode.ADD_WATCH, encode_buffer(b"/a") + INT.pack(0))):
-        older.ask(part.frame(1))
-    group.do(hand_over(group, b"/a"))
-    assert older.replies()[0].event[:2] == (EventType.DATA_CHANGED, b"/a")
+    older.send(negotiate.frame(1))
+    group.run()
+    assert older.closed
 
 
 def test_a_ping_behind_a_held_write_waits_for_its_session():

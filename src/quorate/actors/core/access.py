@@ -215,7 +215,7 @@ class Access:
         )
         if isinstance(answer, NoAuth):
             raise NoAuth(f"no grant lets it write {store.host.root}{ROOT}", ROOT)
-        if isinstance(answer, Exception):  # an earlier release, or the secret is being made
+        if isinstance(answer, Exception):  # as while the secret is being made
             return
         (exposure, zxid, self._is_policy_enabled), now_ms = answer, store.host.now_ms()
         self._pause_ms = UNGUARDED_MS if exposure == Exposure.UNGUARDED else EXPOSURE_MS

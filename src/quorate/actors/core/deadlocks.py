@@ -41,7 +41,7 @@ class Vertex(NamedTuple):
 
 
 Graph: TypeAlias = dict[Vertex, list[Vertex] | None]
-"""The edges of each vertex; None if they cannot be known, as at a worker of release 0.2."""
+"""The edges of each vertex; None if they are unknown, as beyond ``VERTICES_MAX``."""
 
 
 def explore(caller: Caller, start: Iterable[Vertex]) -> Steps[Graph]:

@@ -49,7 +49,7 @@ class Job:
         job = Job(ask.id, ask.date_ms, ask.asked)
         job.ask, job.joint, job.is_query = ask, ask.joint, ask.is_query
         if ask.joint is not None:
-            job.is_joined = bool(ask.joint.lock) or not ask.is_query
+            job.is_joined = True
         elif ask.receipt and not ask.is_query:
             job.receipt = ask.receipt.hex()
         job._peer, job._on_reply = peer, on_reply

@@ -305,12 +305,6 @@ class MethodRun:
         self.require_open("quorate.send")
         if message.receipt:
             raise UsageError(_HAS_KEY)
-        if message.delay_ms and self.joint is not None and self.joint.lock is Lock.LEGACY:
-            # That worker would save the message under a name without its date.
-            raise CallFailed(
-                "a worker of an earlier release of quorate awaits this command, so it cannot send "
-                "a delayed message; upgrade that worker"
-            )
         self._sent_bytes += len(message.asked) + len(message.key) + 100
         if self._sent_bytes > SENT_BYTES_MAX:
             raise CallFailed(
@@ -338,7 +332,7 @@ class MethodRun:
     @property
     def joins_queries(self) -> bool:
         """Whether a query that the method awaits is part of a transaction."""
-        return not self.is_over and (self.is_command if self.joint is None else self.joint.lock > 0)
+        return not self.is_over and (self.is_command or self.joint is not None)
 
     def call(self, callee: Callee, then: OnReply, *, for_update: bool = False) -> Stop:
         """Call an actor in this transaction. ``then`` gets None on cancellation.
@@ -392,7 +386,6 @@ class MethodRun:
             then,
             is_query=callee.is_query,
             timeout_ms=callee.timeout_ms,
-            joint=self.joint if self.is_open else None,  # of release 0.2; the query only sees it
             described=callee.cls,
             receipt=callee.receipt,
             trace=callee.trace,

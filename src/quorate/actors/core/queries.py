@@ -91,7 +91,7 @@ class Queries:
 
     def _run(self, job: Job, record: CachedRecord, state: State | None) -> None:
         instance = self._executor.instance
-        share = self._joins.shares.held.get(job.joint.id) if job.joint and job.is_joined else None
+        share = self._joins.shares.held.get(job.joint.id) if job.joint else None
         if job.is_joined and share is None:
             return self.end(job, Status.CONFLICT)
         if instance is None or state is None or not self._hold.is_sure:

@@ -72,7 +72,7 @@ def check(store: Store, new: Description, program: Program) -> Steps[Znode | Non
         (workers,) = yield from store.read(requests.children, f"{ROOT}/{new.name}/workers")
         if workers or not identity.is_copy(new, others[-1]):
             raise identity.refusal(new, others[-1])
-    # Only digits: release 0.2 has made the class, so its name is not new.
+    # A class whose znode has only the digits has had workers, so its name is not new.
     if not new.is_named and not data.isdigit() and all(it.is_unserved for it in releases):
         (names,) = yield from store.read(requests.children, ROOT)
         for name in sorted(filter(str.isidentifier, names or ())):

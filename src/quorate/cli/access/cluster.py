@@ -18,7 +18,7 @@ from quorate.client.core.requests import ProcedureRequest, Request
 from quorate.client.errors import BadVersion, NoAuth, Unsupported
 from quorate.errors import OutcomeUnknown, QuorateError, Refused
 from quorate.protocol.access import ANY_OLDER, Allowance, Policy, SessionRow
-from quorate.protocol.extensions import is_own_session
+from quorate.protocol.extensions import WHO_LACKS_IT, is_own_session
 from quorate.tree.paths import SYSTEM
 
 T = TypeVar("T")
@@ -27,10 +27,7 @@ _NOT_SUPERUSER: Final = (
     "only a superuser may do this; log in as one of those in the nodes' setting `superusers` "
     "(docs/operations/teams.md#if-you-are-locked-out)"
 )
-_TOO_OLD: Final = (
-    "an access policy needs quorate nodes at feature level 3, in all groups; upgrade them, and see "
-    "`quorate cluster show`"
-)
+_UNSUPPORTED: Final = f"this needs an access policy in the nodes; {WHO_LACKS_IT}"
 
 
 class Cluster:
@@ -67,14 +64,14 @@ class Cluster:
     async def read(self) -> Policy:
         """Read every group's policy, and return the newest."""
         if not is_own_session(self.client._engine.core.password):  # noqa: SLF001
-            raise Refused(_TOO_OLD)
+            raise Refused(_UNSUPPORTED)
         self.failures = {}
         groups = list((await self.client.groups()).servers)
         synced = await self._ask_each(groups, lambda: requests.sync(SYSTEM, ""))
         self.policies = await self._ask_each(list(synced), access.get_policy)
         for error in self.failures.values():
             if isinstance(error, Unsupported):
-                raise Refused(_TOO_OLD)
+                raise Refused(_UNSUPPORTED)
             if not self.policies:
                 raise Refused(_NOT_SUPERUSER) if isinstance(error, NoAuth) else error
         return max(self.policies.values(), key=lambda policy: policy.version)

@@ -99,8 +99,6 @@ def loss_of(session: SessionRow, old: Policy, new: Policy) -> str:
     owned = [it for it in session.ephemerals if not (after.permits(it, WRITE) or is_hold(it))]
     if loss and owned:
         return f"{loss}; it owns {_listed(owned[:1])}"
-    if before.is_unlimited and after.grants and any(map(is_hold, session.ephemerals)):
-        return f"{loss}; its caches, if it runs quorate 0.2.0 or older"
     return loss
 
 

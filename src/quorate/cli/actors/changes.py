@@ -26,7 +26,7 @@ async def call(
 ) -> Any:
     """Call a query or a command; return its result for JSON, or raise its error."""
     method, receipt = records.method_of(asked), receipt_for(actor.kind, actor.key, idempotency_key)
-    # Only the worker knows which of the two it is. Workers of every release answer in these words.
+    # Only the worker knows which of the two it is.
     answer = await _ask(client, actor, asked, timeout_ms, is_query=True)
     if answer == failed(f"the worker's {actor.kind} has no query {method!r}") or (
         receipt and answer.startswith(failed("it cannot be loaded"))  # a repeat needs no state

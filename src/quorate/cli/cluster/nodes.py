@@ -1,7 +1,6 @@
 """What the ``/status`` pages of the nodes in ``--admin`` add to the leader's view. Pure.
 
-Differing settings and other clusters. A leader of an older release does not know of full disks or
-of its followers' warnings, so these are taken from the pages too.
+They add differing settings, other clusters and full disks.
 """
 
 from collections.abc import Mapping
@@ -26,18 +25,10 @@ def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
     notes = messages.several_clusters(
         {address: str(page.get("cluster_id", "")) for address, page in pages.items()}
     )
-    left = view.failures_tolerated
-    if full and view.weaknesses is None:
-        names = [f"node {node}" for node in full]
-        notes.append(messages.full_disks(names, is_too_many=len(full) > left))
-        left = max(0, left - len(full))
-    if view.weaknesses is None:
-        notes += [note for page in ours.values() for note in warnings(page)]
     differing = differences({node: page.get("settings", {}) for node, page in ours.items()})
     notes += [describe_difference(key, values) for key, values in differing.items()]
     return replace(
         view,
-        failures_tolerated=left,
         members=[
             replace(member, state=CONDITIONS["disk_full"]) if member.node_id in full else member
             for member in view.members
@@ -70,8 +61,8 @@ def is_forming(view: ClusterView, pages: Mapping[str, Page]) -> bool:
 
 
 def _has_just_started(page: Page) -> bool:
-    """Whether a node has known a leader for only a moment, if at all; an old release is silent."""
-    if "leaders" not in page:
+    """Whether a node has known a leader for only a moment, if at all."""
+    if "leaders" not in page:  # it waits to start
         return False
     known_ms = [page["date_ms"] - each["since_ms"] for each in page["leaders"] if each["leader"]]
     return max(known_ms, default=0) < 1000 * FORMING_SECONDS

@@ -3,12 +3,11 @@
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from quorate.cli.common.messages import OLDER_LEADER, verdict
+from quorate.cli.common.messages import verdict
+from quorate.errors import Refused
 from quorate.node.admin.explanations import reasons, warnings
+from quorate.protocol.extensions import UPGRADE_STEP
 from quorate.replication import health
-from quorate.replication.reporter import FRESH_INTERVALS
-
-_NEAR_ENTRIES = 1000  # this much lag is normal under a leader whose release judges no health
 
 CONDITIONS = {
     kind: kind.replace("_", " ")
@@ -66,7 +65,7 @@ class ClusterView:
         notes: warnings, most important first.
         settings_differ: settings that are not equal on all nodes: nodes by value.
         tolerated_when_whole: how many voters may fail when all is well.
-        weaknesses: why fewer may; None if the leader's release counts only who answers.
+        weaknesses: why fewer may.
     """
 
     cluster_id: str
@@ -81,12 +80,12 @@ class ClusterView:
     notes: list[str] = field(default_factory=list)
     settings_differ: dict[str, dict[str, list[int]]] = field(default_factory=dict)
     tolerated_when_whole: int = 0
-    weaknesses: list[Page] | None = None
+    weaknesses: list[Page] = field(default_factory=list)
 
     @property
     def reasons(self) -> list[str]:
         """The messages of the weaknesses."""
-        return [str(weakness["message"]) for weakness in self.weaknesses or []]
+        return [str(weakness["message"]) for weakness in self.weaknesses]
 
     @property
     def is_at_risk(self) -> bool:
@@ -104,31 +103,41 @@ class ClusterView:
 
 
 def describe(page: Page) -> ClusterView:
-    """Build the view from the leader's ``/cluster`` page."""
+    """Build the view from the leader's ``/cluster`` page.
+
+    Raises:
+        Refused: the page is from a release before 0.3.0.
+    """
+    if reason := why_too_old(page):
+        raise Refused(reason)
     members = [_member(page, node) for node in _ids(page)]
-    left = int(page["tolerates" if "tolerates" in page else "failures_tolerated"] or 0)
     view = ClusterView(
         cluster_id=str(page.get("cluster_id", "")),
         leader=int(page["leader"]),
         epoch=int(page["epoch"]),
         commit_index=int(page["commit_index"]),
         voters=len(page["voters"]),
-        failures_tolerated=left,
+        failures_tolerated=int(page["tolerates"] or 0),
         change=str(page["change_under_way"]),
         change_failed=str(page["change_failed"]),
         members=members,
         tolerated_when_whole=int(page["failures_tolerated_when_whole"]),
-        weaknesses=page.get("weaknesses"),
+        weaknesses=page["weaknesses"],
     )
     view.notes.extend(_notes(page, view))
     return view
 
 
-def report_age_seconds(page: Page, interval_seconds: float = 1.0) -> float:
-    """How old the members' reports behind a page are, at most; an earlier release does not say."""
+def why_too_old(page: Page) -> str:
+    """The refusal of a running node whose page lacks what the commands rely on; else empty."""
     if "report_age_ms" in page:
-        return int(page["report_age_ms"]) / 1000
-    return FRESH_INTERVALS * interval_seconds if "weaknesses" in page else 0.0
+        return ""
+    return f"node {page['node_id']} runs a release that is too old; {UPGRADE_STEP}"
+
+
+def report_age_seconds(page: Page) -> float:
+    """How old the members' reports behind a page are, at most; 0 if its node waits to start."""
+    return int(page.get("report_age_ms", 0)) / 1000
 
 
 def _ids(page: Page) -> list[int]:
@@ -167,10 +176,10 @@ def _role(page: Page, node: int) -> str:
 
 
 def _state(page: Page, node: int, seen: Page | None) -> tuple[str, int | None]:
-    for weakness in page.get("weaknesses", []):
+    for weakness in page["weaknesses"]:
         if weakness["kind"] in CONDITIONS and weakness["nodes"] == [node]:
             return CONDITIONS[weakness["kind"]], None
-    kind = {each["node_id"]: each["kind"] for each in page.get("unhealthy", [])}.get(node)
+    kind = {each["node_id"]: each["kind"] for each in page["unhealthy"]}.get(node)
     if node == page["leader"]:
         return "leads", None
     if kind in CONDITIONS:
@@ -181,14 +190,14 @@ def _state(page: Page, node: int, seen: Page | None) -> tuple[str, int | None]:
     is_new = node in {member["node_id"] for member in page["catching_up"]}
     if is_new or seen["state"] == "snapshot" or match == 0:
         return "catching up", 100 * match // max(1, last)
-    if kind or ("unhealthy" not in page and last - match > _NEAR_ENTRIES):
+    if kind:
         return "behind", None
     return "in step", None
 
 
 def _notes(page: Page, view: ClusterView) -> list[str]:
     notes = reasons(page)
-    explained = [weakness["nodes"] for weakness in view.weaknesses or []]
+    explained = [weakness["nodes"] for weakness in view.weaknesses]
     if page.get("disk_full"):
         notes.append(
             f"the disk of node {view.leader} is full and no other node can lead: writes are "
@@ -212,8 +221,6 @@ def _notes(page: Page, view: ClusterView) -> list[str]:
     if view.voters > 1 and view.failures_tolerated < whole:
         notes.append(f"with all {view.voters} voters healthy it would tolerate {whole}")
     notes += warnings(page)
-    if view.weaknesses is None:
-        notes.append(OLDER_LEADER)
     if view.voters % 2 == 0:
         notes.append(
             f"{view.voters} voters tolerate no more failures than {view.voters - 1}: "

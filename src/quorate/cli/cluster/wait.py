@@ -104,11 +104,11 @@ def _poll(cluster: Cluster) -> tuple[ClusterView | str, float, float]:
         page = cluster.page()
     except NoQuorum as error:
         if view := second_hand(pages, str(error)):
-            ages = [report_age_seconds(page, hold_seconds) for page in pages.values()]
+            ages = [report_age_seconds(page) for page in pages.values()]
             return view, hold_seconds, max(ages)
         absent = [link for page in pages.values() for link in missing_links(page)]
         return "; ".join([f"no {'quorum' if pages else 'answer'} ({error})", *absent]), 0.0, 0.0
-    return complete(describe(page), pages), hold_seconds, report_age_seconds(page, hold_seconds)
+    return complete(describe(page), pages), hold_seconds, report_age_seconds(page)
 
 
 def _hold_seconds(pages: Mapping[str, Page]) -> float:

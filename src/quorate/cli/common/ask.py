@@ -40,7 +40,6 @@ _STATE = {
     "quorate.notes": "zk_quorate_notes",
     "quorate.disk.full": "zk_quorate_disk_full",
     "quorate.classes.waiting": "zk_quorate_classes_waiting",
-    "quorate.classes.behaviour_1": "zk_quorate_classes_behaviour_1",
     "quorate.objects.frozen": "zk_quorate_objects_frozen",
 }
 """Keys of ``envi``, which a node answers even without a leader, and their ``mntr`` names."""

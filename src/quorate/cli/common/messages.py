@@ -47,9 +47,6 @@ NO_QUORUM_REACHED = (
     "no quorum is reached by the nodes that answer; the others may be working: "
     "ask them before `quorate cluster recover`"
 )
-OLDER_LEADER = (
-    "the leader runs an older release: it counts who answers, not links between followers or lag"
-)
 
 
 def several_clusters(found: Mapping[str, str]) -> list[str]:
@@ -66,11 +63,3 @@ def several_clusters(found: Mapping[str, str]) -> list[str]:
         return []
     listed = "; ".join(f"{', '.join(names)} in {cluster[:8]}" for cluster, names in members.items())
     return [f"these addresses belong to {len(members)} clusters ({listed})"]
-
-
-def full_disks(names: list[str], *, is_too_many: bool) -> str:
-    """The warning about full disks and their effect on the cluster."""
-    message = f"the disk of {', '.join(names)} is full"
-    if is_too_many:
-        return f"{message}: no majority can store anything, so writes wait until there is space"
-    return f"{message}: it stores no writes and counts as a failure"

@@ -98,7 +98,6 @@ class Copier:
     omitted: dict[str, Omission] = field(default_factory=dict)
     on_omission: Callable[[Omission], None] | None = None
     tally: Tally = field(default_factory=Tally)
-    _merging: set[str] = field(default_factory=set)  # values that the target can update
     _parents: set[str] = field(default_factory=set)  # paths that have had children
 
     async def compare(self) -> Tally:
@@ -194,11 +193,8 @@ class Copier:
         self.tally.seen += 1
         self.tally.size_bytes += len(data)
         self.copied.add(path)
-        if data.startswith(HEAD) and path not in self._merging:
-            if await has_merging(self.target, path):
-                self._merging.add(path)
-            else:
-                self._omit(path, MERGING_VALUE)
+        if data.startswith(HEAD) and not has_merging(self.target):
+            self._omit(path, MERGING_VALUE)
         # Even without children now: an empty queue must not reuse its numbers.
         if stat.cversion or stat.num_children or stat.pzxid != stat.czxid:
             self._parents.add(path)
@@ -220,7 +216,7 @@ class Copier:
                 if path not in self.copied:
                     return ""
             elif path != "/" and is_like_a_state(there.data) and not there.stat.num_children:
-                # Earlier releases made such copies. Only a merge gets here, which may overwrite.
+                # A plain copy of its state. Only a merge gets here, which may overwrite.
                 await self.target.delete(path, version=there.stat.version)
                 self.tally.deleted += 1
                 return ""
@@ -298,7 +294,6 @@ class Copier:
 
     def _forget(self, path: str) -> None:
         self.copied.discard(path)
-        self._merging.discard(path)
         self.postponed.pop(path, None)
 
     async def _copy_counter(self, path: str) -> None:

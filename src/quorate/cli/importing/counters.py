@@ -41,7 +41,7 @@ async def raise_counter(client: Client, path: str, present: int, wanted: int) ->
     Raises:
         Refused: it is still lower; the message says why.
     """
-    reason = "it has no request for that (quorate has, at feature level 2)"
+    reason = "it has no request for that"
     try:
         with suppress(UsageError, Unsupported):
             request = requests.raise_counter(_wire_path(client, path), path, wanted)

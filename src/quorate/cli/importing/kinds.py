@@ -5,21 +5,10 @@ Invariants:
     * no request changes anything
 """
 
-from contextlib import suppress
-from typing import Final
-
 from quorate.client import Client, Unsupported, Znode
 from quorate.client.config.address import encode_path
 from quorate.client.core.recipes import calls
-from quorate.client.core.requests import Request, raw_body
-from quorate.errors import Refused, UsageError
 from quorate.objects.wire import DESCRIBE, RESULT
-from quorate.protocol.jute import INT, encode_buffer
-from quorate.protocol.merging import ADD, Delta, encode_delta
-from quorate.protocol.zookeeper import OpCode
-
-_EMPTY_DELTA: Final = INT.pack(ADD) + encode_delta(Delta(replica=b"0" * 16))
-"""Its number is 0, which no node applies."""
 
 
 def is_like_a_state(data: bytes) -> bool:
@@ -30,7 +19,7 @@ def is_like_a_state(data: bytes) -> bool:
 def may_be_object(znode: Znode) -> bool:
     """False for most plain znodes, which then cost no request."""
     data, stat = znode
-    if not data:  # at feature level 1, a command may leave a state that cannot be encoded
+    if not data:  # ``get`` shows nothing of a stored state that cannot be encoded
         return stat.version != 0
     # The first command counts as a set, or is parked as a child.
     return bool(stat.version or stat.cversion) and is_like_a_state(data)
@@ -43,22 +32,14 @@ async def class_of(client: Client, path: str, znode: Znode) -> str:
     request = calls.query(_wire_path(client, path), path, b"", DESCRIBE)
     try:
         answer = await client._call(request, None)  # noqa: SLF001
-    except Unsupported:  # a release without objects
+    except Unsupported:  # the node has no class at all
         return ""
     return answer[1:].decode(errors="replace") if answer[:1] == RESULT else ""
 
 
-async def has_merging(client: Client, path: str) -> bool:
-    """Whether the cluster or group that owns a path can update merging values."""
-    if _is_foreign(client):
-        return False
-    part = (int(OpCode.EXCHANGE), encode_buffer(_wire_path(client, path)) + _EMPTY_DELTA)
-    with suppress(Refused, UsageError):  # a node checks its feature level before all else
-        try:
-            await client._call(Request("merging", path, part, raw_body), None)  # noqa: SLF001
-        except Unsupported:
-            return False
-    return True
+def has_merging(client: Client) -> bool:
+    """Whether the service can update merging values, which ZooKeeper cannot."""
+    return not _is_foreign(client)
 
 
 def _is_foreign(client: Client) -> bool:

@@ -38,9 +38,9 @@ def lent(acl: Entries, needed: int, identities: Sequence[tuple[str, str]]) -> En
 
 def _borrower(acl: Entries, mine: dict[str, str]) -> tuple[str, str]:
     """The narrowest identity: other teams may have the same certificate, or the same address."""
-    if "sasl" not in mine and "digest" in mine and ":" not in mine["digest"]:  # an older node
+    if "sasl" not in mine and "digest" in mine and ":" not in mine["digest"]:  # ZooKeeper
         if "x509" in mine:  # ``auth`` would include it
-            raise NoAuth("its ACL would shut this client out; upgrade the nodes, or use SASL")
+            raise NoAuth("its ACL would shut this client out; log in with SASL")
         return "auth", ""
     for scheme in ("sasl", "digest", "x509"):
         if scheme in mine:

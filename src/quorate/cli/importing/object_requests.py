@@ -13,11 +13,12 @@ from quorate.client.core.requests import Request, encode_acl
 from quorate.errors import CallFailed, UsageError
 from quorate.objects.imported import Saved, encode_import
 from quorate.objects.wire import RESTING, RESULT, SAVED, SAVED_HEAD
+from quorate.protocol.extensions import WHO_LACKS_IT
 from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX
 
 
 async def saved_state(client: Client, path: str) -> Saved | None:
-    """The state of the object at a path; None without one, and below feature level 3."""
+    """The state of the object at a path; None without one, as on ZooKeeper."""
     if not (found := await _ask_saved(client, path)):
         return None
     shape, version = SAVED_HEAD.unpack_from(found)
@@ -32,10 +33,10 @@ async def _ask_saved(client: Client, path: str) -> bytes | None:
     return None
 
 
-async def require_level_3(client: Client, path: str, what: str) -> None:
-    """Raise ``Unsupported`` unless the owner of the path is at that feature level."""
+async def require_imports(client: Client, path: str, what: str) -> None:
+    """Raise ``Unsupported`` unless the owner of the path knows the requests of an import."""
     if await _ask_saved(client, path) is None:
-        raise Unsupported(f"{what} needs quorate at feature level 3; see `quorate status`", path)
+        raise Unsupported(f"{what} needs requests for imports; {WHO_LACKS_IT}", path)
 
 
 async def require_class(client: Client, path: str, it: Object) -> str:
@@ -44,7 +45,7 @@ async def require_class(client: Client, path: str, it: Object) -> str:
     Returns:
         The class with holders that it is or inherits from; else empty.
     """
-    await require_level_3(client, path, "an object")
+    await require_imports(client, path, "an object")
     name = it.class_name.encode()
     answer = await _send(client, calls.query(path.encode(), path, name, SAVED))
     if error := calls.lack_of_class(name, answer, calls.ACTIVATION_MS):

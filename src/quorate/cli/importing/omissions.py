@@ -16,8 +16,7 @@ _ADVICE: Final = {
     "(docs/operations/moving-from-zookeeper.md#objects-and-merging-values).",
     OBJECT_AT_TARGET: "Delete the target's objects that are in the way and import again with "
     "--merge, or copy to another path.",
-    MERGING_VALUE: "Merging values work once the target is quorate at feature level 2; see "
-    "`quorate status`.",
+    MERGING_VALUE: "Merging values work only if the target is quorate.",
 }
 
 

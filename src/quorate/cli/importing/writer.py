@@ -21,7 +21,7 @@ from quorate.cli.importing.kinds import class_of
 from quorate.cli.importing.object_requests import (
     import_object,
     require_class,
-    require_level_3,
+    require_imports,
     saved_state,
 )
 from quorate.client import BadVersion, Client, NoAuth, NodeExists, NoNode, Permission, Unsupported
@@ -224,7 +224,7 @@ class Writer:
                 return Result(DIFFERENT, remark)
             item, remark = added, "only its reminders; the present state stays"
         if "ACL" in parts:
-            await require_level_3(self.client, item.path, "replacing an ACL")
+            await require_imports(self.client, item.path, "replacing an ACL")
         try:
             if not self.is_dry:
                 await self._overwrite(item, present, parts)
@@ -271,7 +271,7 @@ class Writer:
         data = choices.new_data(item, present)
         try:
             await self.client.set(item.path, data, if_unchanged=present.stat)
-        except Unsupported:  # below feature level 2
+        except Unsupported:  # ZooKeeper
             await self.client.set(item.path, data, version=present.stat.version)
 
     async def _set_acl(

@@ -224,7 +224,7 @@ def weakness_of(nodes: Nodes, leader: Page, ignored: Collection[int]) -> str:
     if view.change:
         return f"a change is in progress: {view.change}"
     ignored_ids = {member.node_id for member in view.members if nodes.ordinal(member) in ignored}
-    for weakness in leader.get("weaknesses", ()):  # a leader of an older release names none
+    for weakness in view.weaknesses:
         if ignored_ids.isdisjoint(weakness["nodes"]):
             return str(weakness["message"])
     for member in view.members:

@@ -13,7 +13,7 @@ import click
 from quorate.cli.cluster.api import Cluster, admin_option
 from quorate.cli.snapshot import bundle, files
 from quorate.cli.snapshot.save_groups import save_groups
-from quorate.cli.snapshot.sources import Node, Replaced, confirmed_index, find_nodes
+from quorate.cli.snapshot.sources import Node, Replaced, find_nodes
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import BadInput, CorruptData, DidNotHappen, UsageError
 from quorate.protocol.shards import ROOT_GROUP
@@ -68,7 +68,7 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
             continue
         deadline = time.monotonic() + wait_seconds
         try:
-            wanted = _begin(node, nodes, deadline, stale=stale)
+            wanted = _begin(node, stale=stale)
             saved, head, size = _fetch(node, wanted, deadline, file, began, stale=stale)
         except (DidNotHappen, BadInput, CorruptData) as error:
             node.failure = str(error)
@@ -133,13 +133,9 @@ def _check_target(file: Path, keep: int | None) -> None:
         files.check_new(file)
 
 
-def _begin(node: Node, nodes: list[Node], deadline: float, *, stale: bool) -> int:
+def _begin(node: Node, *, stale: bool) -> int:
     """Trigger a snapshot; return the index that a backup must cover."""
-    wanted, is_fresh = node.begin(fresh=not stale)
-    if not stale and not is_fresh:
-        confirmed = confirmed_index([each.status for each in nodes if each.status])
-        if wanted < confirmed:
-            wanted = node.begin_at(confirmed, deadline)
+    wanted = node.begin(fresh=not stale)
     if wanted == 0:
         raise DidNotHappen("it has applied nothing yet")
     return wanted

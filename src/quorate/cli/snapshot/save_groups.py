@@ -21,7 +21,6 @@ from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, UsageError
 from quorate.protocol.cuts import GAP_FACTOR, SHORT_WAIT_MS, WAIT_MS_MAX, wait_to_cover
 from quorate.storage.backup import FRESH, STALE, BackupHead, write_backup
-from quorate.tree.cuts.cuts import wait_ms_max
 
 _TRIES = 20
 _HEADROOM = 1_000
@@ -35,16 +34,15 @@ class _Window:
     """Takes cuts whose commit wait covers the round trips that it has measured."""
 
     def __init__(self) -> None:
-        self.wait_ms = self._longest_ms = SHORT_WAIT_MS
+        self.wait_ms = SHORT_WAIT_MS
         self._took_ms = 0
 
     def cut(self, pool: ThreadPoolExecutor, nodes: list[Node], number: int) -> list[dict[str, Any]]:
         """Arm the nodes, and then cut all at once; return their answers."""
         before_ms = min(self._took_ms, 2 * self.wait_ms)  # a stall says little of the next cut
         self._step(pool, nodes, "arm", number)
-        self._longest_ms = wait_ms_max(min(node.status["feature_level"] for node in nodes))
         wanted_ms = wait_to_cover(max(self._took_ms, before_ms))
-        self.wait_ms = min(max(wanted_ms, SHORT_WAIT_MS), self._longest_ms)
+        self.wait_ms = min(max(wanted_ms, SHORT_WAIT_MS), WAIT_MS_MAX)
         return self._step(pool, nodes, "cut", number, self.wait_ms)
 
     def _step(
@@ -60,9 +58,8 @@ class _Window:
         """Raise unless all groups had the last cut before the wait of any was over."""
         allowed_ms = self.wait_ms * 10 // 11
         if self._took_ms > allowed_ms:
-            level = " below feature level 3" if self._longest_ms < WAIT_MS_MAX else ""
             raise Replaced(
-                f"the cut took {self._took_ms} ms, and may take {allowed_ms}{level}. "
+                f"the cut took {self._took_ms} ms, and may take {allowed_ms}. "
                 "Run this nearer to the nodes, or pass --stale"
             )
 
@@ -153,7 +150,7 @@ def _attempt(
             window.require_met()
         if any(set(cut["groups"]) - {*chosen, *lacks} for cut in cuts):
             raise Replaced("a group was added meanwhile")
-        owned = max([cut.pop("shards", {}) for cut in cuts], key=len)  # earlier releases tell none
+        owned = max([cut.pop("shards") for cut in cuts], key=len)
 
         def download(node: Node, cut: dict[str, Any], page: dict[str, Any], out: BinaryIO) -> None:
             if page["index"] != cut["index"]:

@@ -1,23 +1,22 @@
 """The nodes that a backup can come from, and the proof that their snapshot is fresh.
 
 A snapshot is *fresh* if it holds every write that was acknowledged before the command began. A node
-proves that with a read barrier. Nodes of earlier releases offer none, so the command does the same
-from outside (Raft dissertation §6.4): it takes the commit index of an established leader, and
-checks that a majority of the voters still follows that leader.
+proves that with a read barrier.
 """
 
 import socket
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
 from quorate.cli.cluster.api import Cluster
+from quorate.cli.cluster.view import why_too_old
 from quorate.cli.common.ask import NotSent, dial, read_page
 from quorate.cluster.addresses import Address, parse_address
 from quorate.consensus.entry import SnapshotMeta
-from quorate.errors import DidNotHappen, NoQuorum, UsageError
+from quorate.errors import DidNotHappen, UsageError
 from quorate.protocol.cuts import SHORT_WAIT_MS
 from quorate.storage.snapshot_file import decompress
 
@@ -45,7 +44,6 @@ class Node:
         self.failure = ""
         self.replicas: list[str] = []
         self._cluster = cluster
-        self._takes_reports = False
         self._dialed: socket.socket | None = None
 
     def look(self) -> None:
@@ -61,16 +59,17 @@ class Node:
             self.failure = "it is not an admin address of quorate (--admin)"
         elif not page.get("cluster_id"):
             self.failure = str(page.get("why_not_serving"))
+        elif reason := why_too_old(page):
+            self.failure = reason
         else:
             self.status = page
             if page["node_id"] in page.get("witnesses", ()):
                 self.failure = "it is a witness, which holds no data"
 
-    def begin(self, *, fresh: bool) -> tuple[int, bool]:
-        """Trigger a snapshot; return the index that it will cover, and whether that is fresh."""
+    def begin(self, *, fresh: bool) -> int:
+        """Trigger a snapshot; return the index that it will cover."""
         page = read_page(self._ask("POST", "/snapshot?fresh=1" if fresh else "/snapshot"))
-        self._takes_reports = page.get("fresh") is True
-        return int(page.get("index", 0)), self._takes_reports
+        return int(page.get("index", 0))
 
     def dial(self) -> None:
         """Connect ahead of the next request."""
@@ -79,21 +78,13 @@ class Node:
 
     def step(self, name: str, number: int, wait_ms: int = SHORT_WAIT_MS) -> dict[str, Any]:
         """Take a step of a backup of all groups; after a failure of the node, another is used."""
-        self._takes_reports = True
-        wait = "" if wait_ms == SHORT_WAIT_MS else f"&wait={wait_ms}"  # earlier releases know none
         try:
-            return read_page(self._ask("POST", f"/snapshot?{name}={number}{wait}"))
+            return read_page(self._ask("POST", f"/snapshot?{name}={number}&wait={wait_ms}"))
         except Replaced:
             raise
         except DidNotHappen as error:
             self.failure = str(error)
             raise Replaced(f"{self.address}: {error}") from None
-
-    def begin_at(self, wanted: int, deadline: float) -> int:
-        """Trigger a snapshot as soon as the node has applied entry ``wanted``."""
-        while read_page(self._ask("GET", "/status")).get("applied_index", 0) < wanted:
-            _pause(deadline, f"it has not applied entry {wanted}")
-        return max(wanted, self.begin(fresh=False)[0])
 
     def wait_for(self, wanted: int, deadline: float) -> dict[str, Any]:
         """Wait until the newest snapshot covers index ``wanted``; return its metadata."""
@@ -103,7 +94,9 @@ class Node:
                 if page["cluster_id"] != self.status["cluster_id"]:
                     raise DidNotHappen("a node of another cluster has taken its address")
                 return page
-            _pause(deadline, "it has not finished its snapshot")
+            if time.monotonic() > deadline:
+                raise DidNotHappen("it has not finished its snapshot in time (--wait)")
+            time.sleep(_POLL_SECONDS)
 
     def download(self, meta: SnapshotMeta, page: dict[str, Any]) -> Iterator[bytes]:
         """The snapshot's plain bytes, so that a backup does not depend on how nodes store it."""
@@ -112,9 +105,8 @@ class Node:
 
     def report_saved(self) -> None:
         """Tell the node that a fresh backup is complete, for its metrics."""
-        if self._takes_reports:  # an earlier release would take another snapshot
-            with suppress(DidNotHappen):  # the backup is good; an alert errs on the safe side
-                self._ask("POST", "/snapshot?saved=1")
+        with suppress(DidNotHappen):  # the backup is good; an alert errs on the safe side
+            self._ask("POST", "/snapshot?saved=1")
 
     def _chunks(self, meta: SnapshotMeta, size: int) -> Iterator[bytes]:
         offset = 0
@@ -176,34 +168,8 @@ def _rank(node: Node) -> tuple[bool, bool, int]:
     return not page.get("disk_full"), bool(page.get("serving")), page.get("applied_index", 0)
 
 
-def confirmed_index(pages: Sequence[dict[str, Any]]) -> int:
-    """An index that covers every write acknowledged before these status pages were read.
-
-    Raises:
-        NoQuorum: the pages do not show a leader that a majority follows.
-    """
-    for leader in pages:
-        if leader["leader"] != leader["node_id"] or not leader["serving"]:
-            continue
-        reign = leader["leader"], leader["epoch"]
-        following = {page["node_id"] for page in pages if (page["leader"], page["epoch"]) == reign}
-        halves = [half for half in (leader["voters"], leader.get("outgoing")) if half]
-        if all(2 * len(following.intersection(half)) > len(half) for half in halves):
-            return int(leader["commit_index"])
-    raise NoQuorum(
-        "its release cannot prove that a snapshot is fresh; list the leader and a majority of the "
-        "voters in --admin, or an upgraded node; --stale needs no proof"
-    )
-
-
 def unfold(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Decompress a stored snapshot."""
     return decompress(
         chunks, lambda offset, why: Replaced(f"the snapshot is damaged at byte {offset}: {why}")
     )
-
-
-def _pause(deadline: float, message: str) -> None:
-    if time.monotonic() > deadline:
-        raise DidNotHappen(f"{message} in time (--wait)")
-    time.sleep(_POLL_SECONDS)

@@ -29,7 +29,7 @@ def command(file: Path, as_json: bool) -> None:
     """Check a backup byte by byte, and show what is in it.
 
     Freshness is "fresh" if the backup holds every write acknowledged before it was taken, "stale"
-    if it was saved with --stale, and "unknown" if an earlier release saved it.
+    if it was saved with --stale, and "unknown" if the file does not record it.
 
     The digest is equal for equal trees, whichever node they were saved from; a running node shows
     its own with the four-letter word hash. Takes as much memory as a node with that tree.

@@ -1,8 +1,7 @@
 """Cluster status, aggregated from the ``mntr`` output of several servers. Pure.
 
 Every node repeats its leader's verdict and the reasons for it, so one answer is enough. Failures
-are counted here only under a leader without a verdict: an older release, which does not know of its
-followers' full disks, or ZooKeeper (``zk_learners``, ``zk_synced_followers``).
+are counted here only for ZooKeeper (``zk_learners``, ``zk_synced_followers``).
 """
 
 from collections.abc import Iterable, Mapping
@@ -177,8 +176,7 @@ def _judge(servers: list[ServerStatus], answers: list[tuple[str, Metrics | None]
     if _TOLERATES in found:
         tolerated, whole = _number(found, _TOLERATES), _number(found, "zk_quorate_tolerates_whole")
     else:
-        tolerated, more = _count(found, voters, replies)
-        notes, whole = notes + more, (voters - 1) // 2
+        tolerated, whole = _count(found, voters), (voters - 1) // 2
     leader = server.server if leading else f"node {_number(found, 'zk_quorate_leader')}"
     notes += _notes([(server, found), *replies])
     notes += _objects(leader, found)
@@ -209,16 +207,11 @@ def _notes(replies: list[tuple[ServerStatus, Metrics]]) -> list[str]:
     return distinct(notes)
 
 
-def _count(
-    found: Metrics, voters: int, replies: list[tuple[ServerStatus, Metrics]]
-) -> tuple[int, list[str]]:
-    """Failures tolerated, and notes, under a leader that counts only who answers."""
-    if "zk_quorate_failures_tolerated" not in found:  # ZooKeeper
-        return max(0, _number(found, "zk_synced_followers") - voters // 2), []
-    tolerated = _number(found, "zk_quorate_failures_tolerated")
-    full = [server.server for server, each in replies if server.disk_full and _votes(server, each)]
-    notes = [messages.full_disks(full, is_too_many=len(full) > tolerated)] if full else []
-    return max(0, tolerated - len(full)), [*notes, messages.OLDER_LEADER]
+def _count(found: Metrics, voters: int) -> int:
+    """Failures tolerated, by ``mntr`` alone: of ZooKeeper, or of a node that refuses ``envi``."""
+    if "zk_quorate_failures_tolerated" in found:
+        return _number(found, "zk_quorate_failures_tolerated")
+    return max(0, _number(found, "zk_synced_followers") - voters // 2)
 
 
 def _objects(leader: str, found: Metrics) -> list[str]:
@@ -228,18 +221,9 @@ def _objects(leader: str, found: Metrics) -> list[str]:
         f"the new code of {name} is held back; `objects` {page} says why"
         for name in filter(None, found.get("zk_quorate_classes_waiting", "").split(","))
     ]
-    if first := found.get("zk_quorate_classes_behaviour_1", "").replace(",", ", "):
-        notes.append(
-            f"classes with the behaviour of release 7f81bcd: {first} "
-            "(docs/operations/compatibility.md)"
-        )
     if frozen := _number(found, "zk_quorate_objects_frozen"):
         notes.append(f"frozen objects: {frozen}; `objects_frozen` {page} names them")
     return notes
-
-
-def _votes(server: ServerStatus, found: Metrics) -> bool:
-    return server.state != "observer" and found.get("zk_quorate_role") != "learner"
 
 
 def _clusters(servers: list[ServerStatus], leading: list[ServerStatus]) -> list[str]:

@@ -7,6 +7,7 @@ from quorate.client.core.requests import Kind, Request
 from quorate.client.errors import TimedOutBefore, Unsupported
 from quorate.protocol.cut_turns import ASK, END, NO_FLOOR, TURN, Turn
 from quorate.protocol.cuts import VIEW_IDLE_MS, CutAnswer, encode_cut, encode_in_view, read_answer
+from quorate.protocol.extensions import WHO_LACKS_IT
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import ShardMap, first_map, read_map
 from quorate.protocol.zookeeper import OpCode
@@ -109,7 +110,4 @@ class SingleClusterCut:
 
 def unsupported() -> Unsupported:
     """The error for a service that does not know cuts."""
-    return Unsupported(
-        "snapshot: it needs quorate at feature level 2; `quorate status` names the member that "
-        "holds it back, and says why. ZooKeeper has no such reads"
-    )
+    return Unsupported(f"snapshot: it needs reads at a cut; {WHO_LACKS_IT}")

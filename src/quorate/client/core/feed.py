@@ -18,6 +18,7 @@ from quorate.client.errors import AuthFailed, QuotaExceeded, Unsupported, where_
 from quorate.client.values import Batch, Znode
 from quorate.errors import Overloaded, QuorateError, UsageError
 from quorate.protocol import feeds as wire
+from quorate.protocol.extensions import WHO_LACKS_IT
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode
 
@@ -194,8 +195,7 @@ def _body(frame: bytes, at: int) -> bytes:
 
 def _unsupported(path: str) -> Unsupported:
     return Unsupported(
-        f"{where_of(NAME, path)}: it needs quorate at feature level 3; `quorate status` names the "
-        "member that holds it back, and says why. On ZooKeeper, use watch()",
+        f"{where_of(NAME, path)}: it needs feeds; {WHO_LACKS_IT}. On ZooKeeper, use watch()",
         path,
     )
 

@@ -1,9 +1,9 @@
 """Decides when the client deletes a recipe's unused path, on services that cannot do so.
 
 quorate deletes a znode of ``RECIPE_MODE`` when it is unused, unless its data was set.
-ZooKeeper and clusters below feature level 2 have only containers, deleted even with data. There a
-recipe's path is persistent, and the client that made it removes it: when it has not used the path
-for a while, and when it closes. The paths of a client that dies stay, as kazoo's always do.
+ZooKeeper has only containers, deleted even with data. There a recipe's path is persistent, and the
+client that made it removes it: when it has not used the path for a while, and when it closes.
+The paths of a client that dies stay, as kazoo's always do.
 """
 
 from collections.abc import Callable, Sequence

@@ -24,6 +24,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import (
     COUNTER_MODE,
     RECIPE_MODE,
+    WHO_LACKS_IT,
     Granted,
     SocketAddress,
     encode_negotiate,
@@ -131,10 +132,7 @@ _DELETE: Final = int(OpCode.DELETE)
 _EXISTS: Final = int(OpCode.EXISTS)
 _GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
 _MAY_HOLD: Final = int(OpCode.MAY_HOLD)
-_WITHOUT_RULING: Final = {  # it was sent again to an older node; a listing may still be allowed
-    int(ErrorCode.UNIMPLEMENTED): NO_RULING,
-    int(ErrorCode.NO_AUTH): NO_RULING,
-}
+_WITHOUT_RULING: Final = {int(ErrorCode.NO_AUTH): NO_RULING}  # a listing may still be allowed
 _WRITE: Final = Kind.WRITE
 _SAME_DATA: Final = Clue.SAME_DATA
 _CALLER: Final = Origin.CALLER
@@ -425,7 +423,7 @@ def ephemerals(wire_path: bytes, path: str) -> Request[list[str]]:
 def whoami(*, with_hashes: bool = False) -> Request[list[tuple[str, str]]]:
     """Build a request for this connection's authenticated identities, as (scheme, id).
 
-    ZooKeeper and earlier releases ignore ``with_hashes``, and give only the name of a digest.
+    ZooKeeper ignores ``with_hashes``, and gives only the name of a digest.
     """
     return Request("whoami", "", wire.Part(OpCode.WHO_AM_I, b"\1" * with_hashes), _identities)
 
@@ -742,7 +740,7 @@ class Multi(Request[list[str | Stat | None]]):
 
     @property
     def has_unchanged(self) -> bool:
-        """Whether a part is an ``unchanged`` check, which needs quorate at feature level 2."""
+        """Whether a part is an ``unchanged`` check, which ZooKeeper does not know."""
         return any(part.opcode == OpCode.UNCHANGED for part in self.parts)
 
     def error_at(self, position: int, code: int) -> QuorateError:
@@ -758,9 +756,8 @@ class Multi(Request[list[str | Stat | None]]):
 def lacks_unchanged(request: Request[Any]) -> Unsupported:
     """The error for a request with an ``unchanged`` part that the service does not know."""
     reason = (
-        "if_unchanged and reads in a transaction need quorate at feature level 2; "
-        "`quorate status` names the member that holds it back, and says why. "
-        "Until then, or with ZooKeeper, pass version"
+        "if_unchanged and reads in a transaction need a check that a znode is unchanged; "
+        f"{WHO_LACKS_IT}. Pass version instead"
     )
     return Unsupported(f"{where_of(request.name, request.path)}: {reason}", request.path)
 

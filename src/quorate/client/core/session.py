@@ -752,7 +752,7 @@ class SessionCore(SessionState):
         self.traffic.send(internal(request, partial(self._on_negotiated, asked_ms)))
 
     def _on_negotiated(self, asked_ms: int, granted: Granted | QuorateError) -> None:
-        if isinstance(granted, QuorateError):  # a node of an older release
+        if isinstance(granted, QuorateError):  # as when the login is refused
             granted = Granted(0, self.settings.request_bytes_max, 0)
         self._on_layout(granted.layout)
         self.grants_locks = granted.grants_locks

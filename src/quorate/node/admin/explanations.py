@@ -1,7 +1,7 @@
 """Sentences for operators, made from one node's status: who is missing, and who is behind. Pure.
 
-The commands, ``envi``, the live page and systemd's status line share them. The status may be that
-of an older release, which lacks keys.
+The commands, ``envi``, the live page and systemd's status line share them. The status of a node
+that waits to start lacks most keys.
 """
 
 from collections.abc import Iterable
@@ -30,8 +30,6 @@ def name_nodes(nodes: Iterable[int]) -> str:
 
 def missing_voters(status: Status) -> list[dict[str, Any]]:
     """Id, peer address and reason for each voter that the node has no link to."""
-    voters = {*status.get("voters", []), *status.get("outgoing", [])}
-    unlinked = voters - {status["node_id"], *status.get("linked", [])}
     addresses = status.get("cluster") or status.get("addresses", {})
     silent = {str(node): _SILENT for node in status.get("linked", [])}
     reasons = silent | status.get("missing_reasons", {})
@@ -41,7 +39,7 @@ def missing_voters(status: Status) -> list[dict[str, Any]]:
             "address": addresses.get(str(node), ""),
             "reason": reasons.get(str(node), ""),
         }
-        for node in status.get("missing", sorted(unlinked))
+        for node in status.get("missing", [])
     ]
 
 
@@ -124,16 +122,11 @@ def _certificates(status: Status) -> list[str]:
 def _releases(status: Status) -> list[str]:
     nodes: dict[str, list[int]] = {}
     for node, release in status.get("releases", {}).items():
-        nodes.setdefault(release or "an older release", []).append(int(node))
+        nodes.setdefault(release, []).append(int(node))
     if len(nodes) < 2:
         return []
     parts = [f"{release} on {name_nodes(each)}" for release, each in nodes.items()]
-    found = [f"releases differ: {'; '.join(parts)}"]
-    if assumed := status.get("assumed_sound"):
-        found.append(
-            f"assumed to work, for lack of reports: disk and links of {name_nodes(assumed)}"
-        )
-    return found
+    return [f"releases differ: {'; '.join(parts)}"]
 
 
 def _feature_level(status: Status) -> list[str]:

@@ -58,10 +58,9 @@ function showSummary(own, leader) {
   ].filter(Boolean).join(" · ");
   // With an expired certificate /cluster fails, but the verdict still comes over the old link.
   if (leader || (own.tolerates !== null && !own.missing.includes(own.leader))) {
-    const left = view.tolerates ?? view.failures_tolerated;
+    const left = view.tolerates;
     const whole = view.failures_tolerated_when_whole;
-    const reasons = view.weaknesses?.map(({ message }) => message)
-      ?? ["the leader runs an older release: it counts who answers, not links between followers, disks or lag"];
+    const reasons = view.weaknesses.map(({ message }) => message);
     const notes = [...reasons, ...(view.warnings ?? own.warnings)];
     const tolerance = left ? `can lose ${count(left, "more node")}` : "cannot lose another node";
     const level = !left && whole ? "risk" : notes.length ? "weak" : "";
@@ -90,8 +89,8 @@ function membersOf(own, leader) {
     if (view.learners.includes(id)) role = "learner";
     if (view.witnesses.includes(id)) role = "witness";
     const kinds = [
-      ...(view.unhealthy ?? []).filter(({ node_id: node }) => node === id),
-      ...(view.weaknesses ?? []).filter(({ nodes }) => nodes.includes(id)),
+      ...view.unhealthy.filter(({ node_id: node }) => node === id),
+      ...view.weaknesses.filter(({ nodes }) => nodes.includes(id)),
     ].map(({ kind }) => kind);
     const fault = status?.disk_full ? FAULTS.disk_full : kinds.map((kind) => FAULTS[kind]).find(Boolean);
     return { id, peer, status, isUp, fault, role, address: view.cluster[id] ?? "" };
@@ -290,9 +289,8 @@ async function refresh() {
   const asksActors = performance.now() >= actorsDue;
   const [answer, locks, jobs, shards, actors] = await Promise.all([follows ? get("cluster") : own,
     get("locks"), get("jobs"), own.group && get("shards"), asksActors && get("actors")]);
-  const leader = Number.isInteger(answer?.tolerates ?? answer?.failures_tolerated) ? answer : null;
-  // A leader of an earlier release reports no stages.
-  const statuses = leader?.write_stages && leader.node_id !== own.node_id ? [own, leader] : [own];
+  const leader = Number.isInteger(answer?.tolerates) ? answer : null;
+  const statuses = leader && leader.node_id !== own.node_id ? [own, leader] : [own];
   const members = membersOf(own, leader);
   statuses.forEach(remember);
   noteAbsences(members, own.date_ms);

@@ -6,7 +6,7 @@
     GET /snapshot?index=N&epoch=N&offset=N          up to 1 MiB of its payload, as it is stored
     POST /snapshot?saved=1                          a fresh backup is complete, for the metrics
     POST /snapshot?arm=N, then ?cut=N               in a group: a snapshot at this cut, or 410
-    POST /snapshot?cut=N&wait=MS                    with a long commit wait, at feature level 3
+    POST /snapshot?cut=N&wait=MS                    with a long commit wait
 
 ``quorate snapshot save`` asks for them in this order. A backup holds everything, whatever its ACL;
 ``access.py`` decides who may ask.

@@ -160,7 +160,7 @@ class PeerLink:
         self.book.worked(str(self.address))
         self._logged.clear()
         LINK_STANDS.log(peer=self.node_id, address=self.address)
-        opened = LinkOpened(self.node_id, hello.reports, hello.incarnation)
+        opened = LinkOpened(self.node_id, hello.incarnation)
         self.context.server.control(opened)
         self.context.wake()
 

@@ -16,20 +16,13 @@ from typing import Final
 from quorate.protocol.connection import FrameKind
 from quorate.protocol.groups import TransactionId
 from quorate.protocol.integers import header_at
-from quorate.protocol.jute import INT
 from quorate.protocol.shards import Scope
-from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.protocol.zookeeper import OpCode
 from quorate.service.client import LOGGED, Client, Due, RequestHandler
 from quorate.tree.tree import Tree
 
 # A constant is quicker than an enum member, and every request uses these.
 _READ: Final = FrameKind.READ
-
-_ERROR_AT: Final = 16
-_OLDER_ERRORS: Final = {
-    INT.pack(ErrorCode.MOVED): INT.pack(ErrorCode.NO_AUTH),
-    INT.pack(ErrorCode.ACROSS_SHARDS): INT.pack(ErrorCode.BAD_ARGUMENTS),
-}
 
 PING_DELAY_MS: Final = 50
 """How often the queues of waiting clients are searched for pings."""
@@ -111,16 +104,15 @@ class GroupClient(Client):
     Attributes:
         has_layout: it has negotiated, and so is told of every new map.
         scope: that of the last layout that it was told.
-        is_older: it is quorate's, but of a release that knows no groups.
         awaited: what was prepared when the read at the head of ``pending`` began to wait.
     """
 
-    __slots__ = ("_waits", "awaited", "has_layout", "is_older", "scope")
+    __slots__ = ("_waits", "awaited", "has_layout", "scope")
 
     def join(self, waits: LockWaits) -> None:
         """Set what a plain ``Client`` does not have."""
         self._waits = waits
-        self.has_layout = self.is_older = False
+        self.has_layout = False
         self.scope: Scope | None = None
         self.awaited: list[TransactionId] = []
 
@@ -129,13 +121,6 @@ class GroupClient(Client):
         """Whether a read can be answered on arrival, without a look at its path."""
         is_busy = self.outstanding_bytes > 0 or self.full or self.is_fresh or self._work.left <= 0
         return not is_busy and self.session is not None and not self._waits.has_locks
-
-    def translate_errors(self) -> None:
-        """Give an older client those of a ZooKeeper client; the tree cannot tell it from ours."""
-        for position, frame in enumerate(self.out):
-            known = _OLDER_ERRORS.get(frame[_ERROR_AT : _ERROR_AT + 4])
-            if known is not None and len(frame) == _ERROR_AT + 4:
-                self.out[position] = frame[:_ERROR_AT] + known
 
     def advance(self, handler: RequestHandler) -> None:
         """As a plain client, but stop at a read that waits."""

@@ -11,7 +11,7 @@ from hashlib import sha256
 from typing import Final
 
 from quorate.protocol.directory import Directory, from_settings
-from quorate.protocol.extensions import OWN_SUPERVISOR
+from quorate.protocol.extensions import OWN_SUPERVISOR, UPGRADE_STEP
 from quorate.protocol.reconciling import VETO_MS, Doubt
 from quorate.protocol.shards import (
     GROUPS_MAX,
@@ -239,9 +239,10 @@ class GroupMember:
         """For the reply to ``negotiate``; from then on the client is told of every change."""
         scope = self._scope_of(client)
         if isinstance(client, GroupClient):
-            client.has_layout, client.is_older, client.scope = routes, not routes, scope
-            self._connections.has_older_clients |= not routes
-        return self._layout(scope) if routes else None
+            client.has_layout, client.scope = True, scope
+            if not routes:  # it would miss the events of other groups
+                self._connections.close(client, "its release knows no groups", UPGRADE_STEP)
+        return self._layout(scope)
 
     def _scope_of(self, client: Client) -> Scope | None:
         return () if client.session is None else scope_of(self._tree.state.gate, client.session)

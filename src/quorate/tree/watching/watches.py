@@ -455,4 +455,4 @@ def _weight_of(path: bytes) -> int:
 
 
 def _routes(watcher: Any) -> bool:
-    return is_own_session(watcher.session.password) and not getattr(watcher, "is_older", False)
+    return is_own_session(watcher.session.password)

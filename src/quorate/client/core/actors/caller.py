@@ -66,8 +66,7 @@ class Call:
     @property
     def joins(self) -> bool:
         """Whether this call joins the transaction of the command that makes it."""
-        joint = self.ask.joint
-        return joint is not None and (bool(joint.lock) or not self.ask.is_query)
+        return self.ask.joint is not None
 
 
 class Route:
@@ -292,13 +291,6 @@ class Caller:
             self._pause(
                 call, "its worker's queue is full" if is_busy else "its partition is moving"
             )
-
-    def on_too_old(self, call: Call, link: Link[Call]) -> None:
-        """Let a call that its worker would not understand wait for the partition's next one."""
-        self._detach(call)
-        self._pause(
-            call, f"its worker {link.address} has an earlier release of quorate; upgrade it"
-        )
 
     def on_closed(self, link: Link[Call], reason: str) -> None:
         """Send the calls of a closed connection again."""

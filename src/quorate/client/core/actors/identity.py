@@ -131,12 +131,12 @@ def claim_of(sender: Description) -> list[Description]:
 
 
 def encode(partitions: int, releases: Sequence[Description]) -> bytes:
-    """Five digits, which are all that release 0.2 reads, and then JSON."""
+    """The number of partitions in five digits, and then the releases as JSON."""
     return b"%05d" % partitions + msgspec.json.encode(releases)
 
 
 def releases_in(data: bytes) -> list[Description]:
-    """The releases in such data; none if release 0.2 or somebody else has written it."""
+    """The releases in such data; none if it has only the digits, or is foreign."""
     try:
         return msgspec.json.decode(data[5:], type=list[Description])
     except msgspec.DecodeError, UnicodeError, RecursionError:

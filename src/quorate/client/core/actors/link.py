@@ -10,7 +10,9 @@ from quorate.client.core.actors import wire
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Pipe, Stop, do_nothing
 from quorate.client.core.actors.store import Store
+from quorate.client.errors import Unsupported
 from quorate.protocol.actor_layout import SECRET
+from quorate.protocol.extensions import UPGRADE_STEP
 
 CONFIRM_MS: Final = 20
 SILENCE_MS: Final = 5_000
@@ -33,7 +35,6 @@ class Sender[C: Sendable](Protocol):
 
     def fail(self, call: C, error: Exception) -> None: ...
     def on_reply(self, call: C, reply: wire.Reply) -> None: ...
-    def on_too_old(self, call: C, link: Link[C]) -> None: ...
     def on_closed(self, link: Link[C], reason: str) -> None: ...
 
 
@@ -51,7 +52,7 @@ class Link[C: Sendable](wire.Channel):
         self._caller, self._store, self._secret = caller, store, b""
         self._nonce = store.host.unique(wire.NONCE_BYTES)
         self.id = int.from_bytes(self._nonce[:7])
-        self._heard = self._acknowledged = self._silences = self._level = 0
+        self._heard = self._acknowledged = self._silences = 0
         self._is_confirming = self._is_check_due = False
         self._stop_dialling: Stop = do_nothing
         Fibers(self.refuse).advance(self._dial(store))
@@ -86,9 +87,6 @@ class Link[C: Sendable](wire.Channel):
             self._write(call)
 
     def _write(self, call: C) -> None:
-        if not self._level and (call.ask.receipt or call.ask.asked == wire.DELETE):
-            self._caller.on_too_old(call, self)
-            return
         ask = replace(call.ask)  # the next attempt changes the original
         ask.heard = self._acknowledged = self._heard
         ask.left_ms = call.due_ms - self._host.now_ms()
@@ -121,7 +119,10 @@ class Link[C: Sendable](wire.Channel):
         if not hmac.compare_digest(proof.digest, wire.digest(self._secret, b"w", *proven)):
             self.close(f"it is another worker, or does not know {SECRET}")
             return
-        self.is_trusted, self._level = True, proof.level
+        if not proof.level:
+            self.refuse(Unsupported(f"the worker {self.address} is too old; {UPGRADE_STEP}"))
+            return
+        self.is_trusted = True
         self.put(wire.Proof(b"", wire.digest(self._secret, b"c", *proven)))
         for call in list(self.calls.values()):
             self._write(call)

@@ -6,12 +6,12 @@
     caller: Ask, Over, Behind, Heard; worker: Reply
 
 When the secret is replaced, the worker sends a nonce in a Reply with the xid 0, and the caller a
-Proof under the new secret. Earlier releases ignore that Reply; they are cut off, and connect again.
+Proof under the new secret.
 
 A Reply with the xid 0 and no nonce is a sign of life. It answers a probe, or a part of a frame.
 
 Readers ignore the fields at the end of a frame that they do not know. So a worker's Proof has its
-``LEVEL``, and a caller holds back the calls that a worker of a lower one would get wrong.
+``LEVEL``, and a caller refuses a worker whose level is 0, which would get some calls wrong.
 
 Until the peer has authenticated, a frame has at most ``HANDSHAKE_BYTES_MAX``.
 """
@@ -30,7 +30,7 @@ from quorate.protocol.actor_layout import Actor
 
 PROTOCOL: Final = 1
 LEVEL: Final = 1
-"""From 1 on, a worker knows ``Ask.receipt`` and ``DELETE``."""
+"""That of the workers of 0.3.0 and later."""
 DELETE: Final = b".delete "
 """A command that every actor has, for operators. It returns whether anything was stored."""
 NONCE_BYTES: Final = 16
@@ -72,7 +72,6 @@ class Ending(IntEnum):
 class Lock(IntEnum):
     """How a call of a transaction holds its actor until the transaction ends."""
 
-    LEGACY = 0  # a worker of release 0.2 takes part: commands are exclusive, queries hold nothing
     SHARED = 1
     EXCLUSIVE = 2
 
@@ -96,7 +95,7 @@ class Joint(Struct, array_like=True):
     span_ms: int
     chain: list[Actor]
     held: list[Actor]
-    lock: Lock = Lock.LEGACY
+    lock: Lock
 
 
 class Change(Struct, array_like=True):

@@ -272,17 +272,7 @@ class Cutter:
         sends = [Send(group, Role.COMMIT, cuts.cut(number, wait_ms)) for group in groups]
         for group, _, request in sends:
             request.decode = partial(timed, group, request.decode)
-        try:
-            return (yield from self._send(sends)), took_ms
-        except UsageError:
-            if wait_ms <= SHORT_WAIT_MS:
-                raise
-            trip_ms, self._trip_ms = self._trip_ms, 0
-            older = ", ".join(str(group) for group in groups if group not in took_ms)
-            raise Unreachable(
-                f"a group is slow: it takes {trip_ms} ms to accept a cut, and group {older} cannot "
-                "wait so long below feature level 3; finish its upgrade"
-            ) from None
+        return (yield from self._send(sends)), took_ms
 
     @property
     def _long_wait_ms(self) -> int:

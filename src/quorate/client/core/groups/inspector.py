@@ -167,7 +167,7 @@ def accusations(reports: Reports) -> dict[int, tuple[Doubt, Rank]]:
         is_open = report.doubt == Doubt.RECOVERED or report.rank[1] <= 0
         witnesses = [each for each in sound if is_open or each.namespace == report.namespace]
         witness = max(witnesses, key=lambda each: each.rank, default=report)
-        if not has_missed(report, witness.rank) or report.is_released or report.is_pledged:
+        if not has_missed(report, witness.rank) or report.is_pledged:
             continue
         if group in witness.details.shards.groups:
             if witness.rank[1] and report.groups_heard < witness.rank[0]:

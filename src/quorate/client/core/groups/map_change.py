@@ -25,7 +25,14 @@ from quorate.client.errors import (
 )
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, Refused, UsageError
 from quorate.protocol.groups import SPREAD, STAT_CURSOR
-from quorate.protocol.moves import CANCELLED, TOO_MANY, WITHDRAWN, Progress, Reshard
+from quorate.protocol.moves import (
+    CANCELLED,
+    TOO_MANY,
+    UNFINISHED_UPGRADE,
+    WITHDRAWN,
+    Progress,
+    Reshard,
+)
 from quorate.protocol.shards import ShardMap, evened
 
 Report = Callable[[int, Progress], None]
@@ -88,6 +95,8 @@ class MapChange:
             return None
         if isinstance(answer, QuotaExceeded):
             raise QuotaExceeded(f"{self._where}: {TOO_MANY}{_SHARE}", caller.path)
+        if isinstance(answer, UsageError) and asked.group < SPREAD:  # it knows no amendments
+            raise UsageError(f"{self._where}: {UNFINISHED_UPGRADE}")
         if isinstance(answer, UsageError):
             reason = why_not_to(self.context.shards, asked.group) or _UNFIT
             raise UsageError(f"{self._where}: {reason}")
@@ -121,9 +130,8 @@ class MapChange:
     def follow(self, source: int, part: Reshard) -> Procedure[None]:
         """Wait until a recorded request is done; raises ``Refused`` if it has ended otherwise."""
         context, caller, seen = self.context, self.caller, None
-        groups, has_begun, self._is_changed = context.shards.groups, part.group != SPREAD, True
+        groups, self._is_changed = context.shards.groups, True
         while True:
-            has_begun |= self.wire_path in context.shards.spread
             yield from self._pause()
             if source not in self.steps_of(part):
                 break
@@ -134,8 +142,7 @@ class MapChange:
             if found is not None and found.phase == WITHDRAWN:
                 raise Refused(f"{self._where}: {found.reason}")
             if found is None or found.group != part.group:
-                # An earlier release's ``place`` drops a spread that has not begun, by accident.
-                if has_begun and groups == context.shards.groups:
+                if groups == context.shards.groups:
                     raise Refused(f"{self._where}: {CANCELLED}")
                 return
             if found != seen:
@@ -152,12 +159,9 @@ class MapChange:
             self._report(source, progress)
 
     def amend(self, asked: Reshard, wait_ms: int = 0) -> Procedure[None]:
-        """Have the owner make an amendment; nothing happens while any group is too old for it."""
-        try:
-            while (yield from self.ask(owner := self.owner, asked)) is None:
-                pass
-        except UsageError:
-            return
+        """Have the owner make an amendment."""
+        while (yield from self.ask(owner := self.owner, asked)) is None:
+            pass
         yield from self.await_amendment(owner, asked.group, wait_ms)
 
     def await_amendment(self, owner: int, amendment: int, wait_ms: int) -> Procedure[None]:

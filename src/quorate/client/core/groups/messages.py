@@ -208,7 +208,7 @@ def pending() -> Request[Pending]:
 
 
 def losses() -> Request[list[Loss]]:
-    """Build the request for what losses of groups have cost; earlier releases know of none."""
+    """Build the request for what losses of groups have cost."""
     return Request("pending", "", (OpCode.PENDING, b"\1"), _losses)
 
 

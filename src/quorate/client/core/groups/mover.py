@@ -186,8 +186,8 @@ class Mover:
             others = [group for group in self._context.shards.groups if group != self._group]
             try:
                 yield from policies.copy(self._context, self._group, others, Role.MAIN)
-            except Unsupported as error:
-                raise Immovable(str(error)) from None
+            except Unsupported:
+                raise Immovable(moves.UNFINISHED_UPGRADE) from None
             self._policy_version = found.policy_version
         return found
 
@@ -243,7 +243,7 @@ class Mover:
                         asked, lambda: messages.finish(txn, (), self._due_ms, commit=False)
                     )
             if move.amendment and isinstance(error, UsageError):
-                raise Immovable(moves.TOO_OLD) from None
+                raise Immovable(moves.UNFINISHED_UPGRADE) from None
             raise
         finally:
             self.txn = _NO_SEAL

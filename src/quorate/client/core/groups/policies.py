@@ -17,7 +17,7 @@ from quorate.client.core.groups.procedure import (
     ask,
     raise_if_failed,
 )
-from quorate.client.errors import BadVersion, Unsupported
+from quorate.client.errors import BadVersion
 from quorate.protocol.access import ANY_OLDER
 from quorate.protocol.reconciling import GroupReport
 
@@ -25,28 +25,16 @@ STEP_MS: Final = 3_000
 
 
 def copy(context: Context, source: int, targets: Collection[int], role: Role) -> Procedure[None]:
-    """Return once no target has an older policy than this session sees in the source.
-
-    Raises:
-        Unsupported: a target is too old to have one.
-    """
+    """Return once no target has an older policy than this session sees in the source."""
     request = access.get_policy()
     request.due_ms = context.now_ms + STEP_MS
-    try:
-        policy = yield from ask(source, role, request)
-    except Unsupported:  # so it has none
-        return
+    policy = yield from ask(source, role, request)
     if not policy.version:
         return
     sends = [Send(group, role, access.set_policy(policy, ANY_OLDER)) for group in targets]
     for send in sends:
         send.request.due_ms = context.now_ms + STEP_MS
     for group, answer in zip(targets, (yield sends), strict=True):
-        if isinstance(answer, Unsupported):
-            raise Unsupported(
-                f"group {group} is below feature level 3, so it cannot keep the access policy; "
-                "upgrade it, and try again"
-            )
         if not isinstance(answer, BadVersion):
             raise_if_failed(group, answer)
 

@@ -27,10 +27,11 @@ from quorate.client.core.groups.procedure import (
     raise_if_failed,
 )
 from quorate.client.core.requests import Kind, Request
-from quorate.client.errors import BadVersion, Conflict
+from quorate.client.errors import BadVersion, Conflict, Unsupported
 from quorate.errors import QuorateError, Refused
 from quorate.protocol.directory import encode_directory
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.moves import UNFINISHED_UPGRADE
 from quorate.protocol.reconciling import (
     Acls,
     Doubt,
@@ -68,16 +69,20 @@ def ask_reports(context: Context, groups: Iterable[int], *, is_whole: bool) -> P
     answers: Answers = {}
     for send, answer in zip(sends, (yield sends), strict=True):
         if not isinstance(answers.get(send.group), QuorateError):
-            answers[send.group] = answer
+            is_missing = answer is None and send.request.opcode == OpCode.ROSTER
+            answers[send.group] = Unsupported(UNFINISHED_UPGRADE) if is_missing else answer
     return answers
 
 
 def own_report(context: Context) -> Procedure[GroupReport]:
     """The report of the nodes that the client first connected to, whatever the directory says."""
-    return ask(context.entry_group, Role.MAIN, _report(context.now_ms + STEP_MS, is_whole=False))
+    request = _report(context.now_ms + STEP_MS, is_whole=False)
+    if (report := (yield from ask(context.entry_group, Role.MAIN, request))) is None:
+        raise Unsupported(UNFINISHED_UPGRADE)
+    return report
 
 
-def _report(due_ms: int, *, is_whole: bool) -> Request[GroupReport]:
+def _report(due_ms: int, *, is_whole: bool) -> Request[GroupReport | None]:
     part = (OpCode.ROSTER, bytes([is_whole]))
     request = Request("check", "", part, lambda frame, at: read_report(Reader(frame, at)))
     request.due_ms = due_ms
@@ -259,8 +264,6 @@ def _members(answers: Answers, lost: Collection[int], emptied: int) -> Reports:
 
 def _why_not(reports: Reports, group: int, *, is_emptied: bool) -> str:
     report, rank = reports[group], witness_in(reports).rank
-    if report.is_released:
-        return "is below feature level 3; upgrade it"
     if report.groups_heard > rank[0]:
         return (
             f"waits for a group {report.groups_heard}, which no group that answers knows. If no "

@@ -37,7 +37,7 @@ from quorate.protocol.moves import (
     COLLECT,
     PIN,
     STOP,
-    TOO_OLD,
+    UNFINISHED_UPGRADE,
     UNPIN,
     UNSPREAD,
     WITHDRAWN,
@@ -153,21 +153,13 @@ def _place(change: MapChange, asked: Reshard) -> Procedure[None]:
         yield from change.move(asked)
         due_ms = change.soon_ms(ASK_MS) if wire_path in context.shards.placed else None
         try:
-            answer = yield from _pin(change, asked, due_ms)
+            answer = yield from change.ask(asked.group, Reshard(PIN), due_ms)
         except TimedOut, Unreachable, ConnectionLost:
             if due_ms is None:
                 raise
             return
     if wire_path not in context.shards.placed:
         yield from change.await_amendment(asked.group, PIN, PIN_MS)
-
-
-def _pin(change: MapChange, asked: Reshard, due_ms: int | None) -> Procedure[bool | None]:
-    with suppress(UsageError):  # the group is too old
-        return (yield from change.ask(asked.group, Reshard(PIN), due_ms))
-    if change.wire_path in change.context.shards.spread:  # ``place`` cancels no spread
-        return False
-    return (yield from change.ask(asked.group, asked, due_ms))
 
 
 def _move(change: MapChange, asked: Reshard) -> Procedure[None]:
@@ -190,12 +182,7 @@ def _stop(change: MapChange, group: int, asked: Reshard) -> Procedure[bool]:
     """Cancel a group's request to give away what is asked for; return whether it had one."""
     context, answer = change.context, None
     while answer is None and (change.owner == group or change.wire_path in context.shards.spread):
-        try:
-            answer = yield from change.ask(group, Reshard(STOP, asked.ranges))
-        except UsageError:  # the group is too old, and takes a move to itself for that
-            if group != asked.group or change.steps_of(asked):
-                break
-            answer = yield from change.ask(group, asked)
+        answer = yield from change.ask(group, Reshard(STOP, asked.ranges))
     return bool(answer)
 
 
@@ -256,7 +243,7 @@ def _bring_back(change: MapChange) -> Procedure[None]:
             raise
         return
     if wire_path in shards.spread and context.shards.version == shards.version:
-        raise UsageError(f"{where_of(caller.name, caller.path)}: it is spread, and {TOO_OLD}")
+        raise UsageError(f"{where_of(caller.name, caller.path)}: {UNFINISHED_UPGRADE}")
 
 
 def unpinning(wire_path: bytes, path: str) -> Request[None]:

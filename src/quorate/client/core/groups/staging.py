@@ -46,7 +46,6 @@ class Staging:
         self.trip_ms = self.sent_ms = 0
         self._context, self._move, self._slice_bytes = context, move, slice_bytes
         self._window_bytes, self._used_bytes = slice_bytes, 0
-        self._takes_restored = False  # a target below feature level 3 does not
         self._under_way: deque[Signal] = deque()
         self._failure: QuorateError | Immovable | None = None
 
@@ -68,13 +67,14 @@ class Staging:
             raise Immovable(refusal)
         if not is_open:
             raise Conflict(f"group {target} is busy with another move")
-        self._takes_restored |= takes_restored
+        if piece == moves.OPEN and not takes_restored:  # it would misread the slices
+            raise Immovable(moves.UNFINISHED_UPGRADE)
         took_ms = max(self._context.now_ms - sent_ms, 1)
         self.trip_ms = min(self.trip_ms or took_ms, took_ms)
 
     def add(self, found: Slice, timeout_ms: int) -> Procedure[None]:
         """Send a slice as soon as the window has room; wait so long for each answer until then."""
-        data = found.data if self._takes_restored else moves.split_restored(found.data)[1]
+        data = found.data
         size = max(self._context.request_bytes_max - _REQUEST_SPARE_BYTES, 64)
         for at in range(0, len(data), size):
             part, is_last = data[at : at + size], at + size >= len(data)

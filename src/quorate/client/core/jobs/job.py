@@ -36,7 +36,7 @@ from quorate.client.core.recipes.participant import (
     Steps,
     ask,
 )
-from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode, QuotaExceeded, Unsupported
+from quorate.client.errors import BadVersion, NoAuth, NodeExists, NoNode, QuotaExceeded
 from quorate.client.jobs.schedule import Schedule
 from quorate.client.values import OPEN_ACL, READ_ACL, AclEntry, Stat, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
@@ -337,7 +337,7 @@ class JobCore(Participant):
             self._watch(PARENT, listing)
             (names,) = yield from self._read([listing])
             queue = job_record.processes(names or ())[1:]
-            # An earlier release would keep every job, and ignore its orders.
+            # A contender that is no job would never hand the job back.
             if (others := frozenset(queue if all(queue) else ())) != term.others:
                 term.others, term.calm_ms = others, self.core.now_ms + self.core.session.timeout_ms
         if self.core.now_ms < term.calm_ms or not self._share.hands_over(self, term.others):
@@ -350,18 +350,14 @@ class JobCore(Participant):
         if orders.requested_ms is None or orders.requested_ms > restored_ms:
             return False
         is_old = requests.unchanged(*self._at(REQUESTED), orders.requested_zxid, ANY_ZXID)
-        for parts in ([term.guard(), is_old, self._taking()], [term.guard(), self._taking()]):
-            (answer,) = yield [requests.Multi(parts)]
-            if not isinstance(answer, Unsupported):  # as ``is_old`` is below feature level 2
-                break
+        (answer,) = yield [requests.Multi([term.guard(), is_old, self._taking()])]
         if not isinstance(answer, QuorateError):
             self._remark(
                 "the cluster was restored, and may have served the request of "
                 f"{self.schedule.local(orders.requested_ms).isoformat()} before; it is not run"
             )
         elif not (
-            isinstance(answer, (NoNode, BadVersion))
-            or self._is_denied(term, answer, part=len(parts) - 1)
+            isinstance(answer, (NoNode, BadVersion)) or self._is_denied(term, answer, part=2)
         ):
             raise answer
         return True

@@ -34,12 +34,13 @@ from quorate.merging.state import State, sealed_error
 from quorate.merging.store import Full, Sealed
 from quorate.protocol import merging as wire
 from quorate.protocol import merging_rows as rows
+from quorate.protocol.extensions import WHO_LACKS_IT
 from quorate.protocol.jute import INT, LONG, encode_buffer
 from quorate.protocol.merging import Answer, Delta
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX
 
-_UNSUPPORTED: Final = "merging values need quorate at feature level 2; see `quorate status`"
+_UNSUPPORTED: Final = f"merging values need a service that merges; {WHO_LACKS_IT}"
 
 
 class ReplicaCore(Participant):
@@ -329,7 +330,7 @@ class ReplicaCore(Participant):
             except QuotaExceeded:
                 if rows.FULL not in data.committed or state.names.rows.keys() & data.committed:
                     raise
-                yield from self._declare(state.fields)  # an earlier release has left no room
+                yield from self._declare(state.fields)  # a full value may have no names stored
 
     def _ask(self, *writes: Request[bool]) -> Steps[None]:
         """Send ``writes``, if any; then read and merge the value's changes, and watch again."""

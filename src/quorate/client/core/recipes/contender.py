@@ -9,7 +9,7 @@ A quorate node says whether few enough are ahead, and sends an event once they a
 (``protocol/lock_grants.py``). The question goes out with the create, so a lock takes one round trip
 however long its queue is.
 
-ZooKeeper and earlier releases cannot say that, nor can a node if the queue is irregular. Then the
+ZooKeeper cannot say that, nor can a node if the queue is irregular. In these cases the
 contender lists the queue. The first listing goes out with the create, and its watch on the
 children covers the contender's own znode until they first change. A waiter needs no request when
 its turn comes: it lists again when the last but one ahead of it leaves, and then knows whose
@@ -458,7 +458,7 @@ class ContenderCore(Participant):
 
         The first contender to find the marker stamps it. Later ones need not wait the whole delay;
         otherwise callers that never wait so long would never get the lock. They wait for the
-        marker's timer. ZooKeeper and earlier releases leave none: then they deduct the time from
+        marker's timer. A stamp may have none, as on ZooKeeper: then they deduct the time from
         the stamp to their own arrival, unless an earlier contender is timing the delay, because
         the service's date can jump.
         """

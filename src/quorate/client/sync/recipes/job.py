@@ -107,7 +107,7 @@ class Job:
 
         Raises:
             NoNode: there is no such job.
-            Refused: a process of an earlier release has it open.
+            Refused: its path has a contender that would ignore the pause, such as a lock.
         """
         return (self._orders(timeout_ms)).pause()
 

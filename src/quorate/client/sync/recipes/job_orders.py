@@ -14,6 +14,7 @@ from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import get_or_none
 from quorate.client.values import READ_ACL
 from quorate.protocol import job_record
+from quorate.protocol.extensions import UPGRADE_STEP
 from quorate.protocol.job_record import PAUSED, REQUESTED, JobRecord
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ class JobOrders:
         record, processes = self._read()
         if record.is_command:
             raise self._refusal("is run by `quorate lock --once-per`; run its command yourself")
-        self._require_this_release(processes)
+        self._require_only_jobs(processes)
         if self._client.exists(join(self._path, PAUSED), timeout_ms=self._left_ms):
             raise self._refusal("is paused; resume it first")
         if not processes:
@@ -56,7 +57,7 @@ class JobOrders:
     def pause(self) -> bool:
         record, processes = self._read()
         if not record.is_command:
-            self._require_this_release(processes)
+            self._require_only_jobs(processes)
         return self._give(PAUSED)
 
     def resume(self) -> bool:
@@ -105,11 +106,11 @@ class JobOrders:
             return False
         return True
 
-    def _require_this_release(self, processes: list[str]) -> None:
+    def _require_only_jobs(self, processes: list[str]) -> None:
         if not all(processes):
             raise self._refusal(
-                "is open in a process of an earlier release of quorate, which would ignore this; "
-                "upgrade or stop that process. A lock on the job's path looks the same"
+                "has a contender that would ignore this. If that is a lock on the job's path, "
+                f"release it; otherwise {UPGRADE_STEP}"
             )
 
     def _refusal(self, reason: str) -> Refused:
