@@ -4,11 +4,13 @@ import asyncio
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from types import SimpleNamespace
 
 import pytest
 
 import quorate
 from process.actors.stage import stage, until
+from quorate.client.core.actors.wire import Lock
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_records import REMINDERS_BYTES_MAX, REMINDERS_MAX
 from simulation.actors.stage import staged, staged_in_two_groups
@@ -81,6 +83,16 @@ async def test_a_delayed_message_runs_at_its_date_and_holds_up_no_other(on):
         on.client.actor("a", Diary, delay_ms=1).add("call")
     with pytest.raises(quorate.UsageError, match="delay_ms is"):
         on.client.actor("a", Diary, delay_ms=-1)
+
+
+@staged
+async def test_a_transaction_that_names_no_lock_is_refused(on, monkeypatch):
+    """Its worker is from before 0.3.0, and would store a delayed message without its date."""
+    await on.worker(Diary)
+    old_locks = SimpleNamespace(SHARED=Lock.UNNAMED, EXCLUSIVE=Lock.UNNAMED)
+    monkeypatch.setattr("quorate.actors.core.method_run.Lock", old_locks)
+    with pytest.raises(quorate.CallFailed, match="upgrade them together"):
+        await on.client.actor("a", Diary).pass_on("c", DAY_MS, "b")
 
 
 @staged

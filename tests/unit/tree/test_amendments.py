@@ -46,7 +46,7 @@ def test_no_group_amends_its_map_until_all_can(amendment: int) -> None:
     space = gathered(3, 2)
     groups = [tree.state.group for tree in space.trees.values()]
     old = groups[0].shards
-    assert "feature level 3" in ask(space, b"/p", amendment)
+    assert "upgrade of a group is unfinished" in ask(space, b"/p", amendment)
     assert all(group.shards.equals(old) and not group.locks for group in groups)
     space.trees[2].begin_batch(1_000, 3)
     ask(space, b"/p", amendment)

@@ -10,7 +10,7 @@ from quorate.client.core.groups import policies, reconciling, write_off
 from quorate.client.core.groups.inspector import Inspector
 from quorate.client.core.groups.supervisor import Supervisor
 from quorate.client.errors import Conflict, Unreachable
-from quorate.errors import QuorateError, Refused
+from quorate.errors import Refused
 from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.access import no_policy
@@ -307,15 +307,15 @@ def test_only_znodes_that_may_have_lost_writes_count_as_restored_wherever_they_m
     assert space.of(2).trust.restored_below(0) > jump
 
 
-def test_a_reconciled_group_moves_paths_to_one_below_level_3():
-    """That one knows no row with a restored zxid."""
+def test_a_reconciled_group_moves_no_path_to_one_whose_upgrade_is_unfinished():
+    """That one would misread the row with the restored zxid."""
     space = Space(3)
     space.create(b"/a", b"/a/kept")
     space.reconcile(lost=[3])
     space.trees[2].state.level = 2
-    space.reshard(b"/a", 2)
-    assert not space.clients[2].get(b"/a/kept").error
-    assert space.trees[2].state.level == 2
+    space.clients[1].do(reshard(b"/a", 2))
+    assert "withdrawn: the upgrade of a group is unfinished" in space.mover(1).move(b"/a")
+    assert not space.clients[1].get(b"/a/kept").error
 
 
 def test_an_accused_root_can_be_recovered_once_its_accuser_is_lost():
@@ -565,12 +565,10 @@ def test_a_shard_arrives_after_the_policy_that_its_source_had_at_the_seal():
 
 
 def test_a_group_that_cannot_keep_the_policy_gets_no_shard():
-    """The caller and the supervisor's log say why."""
+    """The caller is told why."""
     space = Space(2)
     space.create(b"/a")
     give_policies(space, 5, 0)
     space.trees[2].begin_batch(1_000, 2)
     space.clients[1].do(reshard(b"/a", 2))
-    assert "withdrawn: group 2 is below feature level 3" in space.mover(1).move(b"/a")
-    with pytest.raises(QuorateError, match="group 2 is below feature level 3"):
-        Coordinator(space, 1).check()
+    assert "withdrawn: the upgrade of a group is unfinished" in space.mover(1).move(b"/a")

@@ -10,11 +10,14 @@ from quorate.actors.core.access import Access
 from quorate.client.core.actors import wire
 from quorate.client.core.actors.host import Host, Stop
 from quorate.client.core.actors.wire import Reply, Status
+from quorate.objects.wire import failed
+from quorate.protocol.extensions import UPGRADE_STEP
 
 UNCONFIRMED_MAX: Final = 1 << 18
 PROOF_MS: Final = 500
 """How long a connected caller has to prove a new secret."""
 SIGN_OF_LIFE_MS: Final = 1_000
+_TOO_OLD: Final = failed(f"a worker in this transaction is too old; {UPGRADE_STEP}")
 
 Confirm: TypeAlias = Callable[[str], None]
 """Is given the id of a call once the caller has confirmed that it received the answer."""
@@ -46,7 +49,10 @@ class Peer(wire.Channel):
             self._shake_hands(frame)
         elif isinstance(frame, wire.Ask):
             self._confirm(frame.heard)
-            self._on_request(frame, self)
+            if frame.joint is None or frame.joint.lock:
+                self._on_request(frame, self)
+            else:  # its sender would lose delayed messages, and not end the holds of queries
+                self.reply(Reply(frame.xid, Status.DONE, _TOO_OLD, doom=_TOO_OLD))
         elif isinstance(frame, wire.Heard):
             self._confirm(frame.heard)
             if frame.is_probe:

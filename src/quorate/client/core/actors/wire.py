@@ -72,6 +72,7 @@ class Ending(IntEnum):
 class Lock(IntEnum):
     """How a call of a transaction holds its actor until the transaction ends."""
 
+    UNNAMED = 0  # the frame has no such field; the worker refuses the call
     SHARED = 1
     EXCLUSIVE = 2
 
@@ -95,7 +96,7 @@ class Joint(Struct, array_like=True):
     span_ms: int
     chain: list[Actor]
     held: list[Actor]
-    lock: Lock
+    lock: Lock = Lock.UNNAMED
 
 
 class Change(Struct, array_like=True):

@@ -46,6 +46,7 @@ class Staging:
         self.trip_ms = self.sent_ms = 0
         self._context, self._move, self._slice_bytes = context, move, slice_bytes
         self._window_bytes, self._used_bytes = slice_bytes, 0
+        self._takes_restored = False  # a target whose upgrade is unfinished does not
         self._under_way: deque[Signal] = deque()
         self._failure: QuorateError | Immovable | None = None
 
@@ -67,14 +68,15 @@ class Staging:
             raise Immovable(refusal)
         if not is_open:
             raise Conflict(f"group {target} is busy with another move")
-        if piece == moves.OPEN and not takes_restored:  # it would misread the slices
-            raise Immovable(moves.UNFINISHED_UPGRADE)
+        self._takes_restored |= takes_restored
         took_ms = max(self._context.now_ms - sent_ms, 1)
         self.trip_ms = min(self.trip_ms or took_ms, took_ms)
 
     def add(self, found: Slice, timeout_ms: int) -> Procedure[None]:
         """Send a slice as soon as the window has room; wait so long for each answer until then."""
         data = found.data
+        if not self._takes_restored and moves.split_restored(data)[0]:  # it would misread them
+            raise Immovable(moves.UNFINISHED_UPGRADE)
         size = max(self._context.request_bytes_max - _REQUEST_SPARE_BYTES, 64)
         for at in range(0, len(data), size):
             part, is_last = data[at : at + size], at + size >= len(data)
