@@ -1,8 +1,7 @@
-"""What users' classes pay for running in a runner, and that shipped classes pay nothing.
+"""What users' classes pay for running in a runner, compared with another checkout.
 
-Two clusters of three run at once, and short loads alternate between them. One is held at feature
-level 2, where classes run in the nodes; or with --against it is another checkout. The table has the
-median rates, and the median and quartiles of the paired ratios. Callers are tasks of one client.
+Two clusters of three run at once, and short loads alternate between them. The table has the median
+rates, and the median and quartiles of the paired ratios. Callers are tasks of one client.
 
 Exit code 1 if a user's class keeps less than half its rate for one caller, or 0.8 of it for 64.
 """
@@ -105,17 +104,16 @@ def main() -> int:
     from support.harness import Cluster  # noqa: PLC0415
 
     made = parser(__doc__)
-    made.add_argument("--against", type=checkout, metavar="CHECKOUT", help="compare with this one")
+    made.add_argument("against", type=checkout, metavar="CHECKOUT", help="compare with this one")
     made.add_argument("--rounds", type=int, default=12, help="pairs for each load (default: 12)")
     made.add_argument("--leader", action="store_true", help="connect to it, not to a follower")
     args = made.parse_args()
     wait_until_idle(must=False)
     options = ["--objects", f"{__file__}:Tally,Shelf,quorate.objects.shipped:Counter"]
-    held = [] if args.against else ["--feature-level-max", "2"]
     with tempfile.TemporaryDirectory(dir=args.dir) as name, ExitStack() as stack:
-        before = stack.enter_context(Cluster(Path(name, "before"), 3, options + held))
+        before = stack.enter_context(Cluster(Path(name, "before"), 3, options))
         now = stack.enter_context(Cluster(Path(name, "now"), 3, options))
-        for node in before.nodes.values() if args.against else ():
+        for node in before.nodes.values():
             node.environ = {"PYTHONPATH": str(args.against / "src")}
         servers = []
         for cluster in (before, now):

@@ -399,13 +399,6 @@ CALL_FAILED = Event(
     key="method",
     has_lines=True,
 )
-CALL_LATE = Event(
-    "call_late",
-    ERROR,
-    "{method} on {path} has blocked this node for {seconds} s, now at {place}; if it hangs, "
-    "{remedy}",
-    "a method of a replicated class is slow or does not return",
-)
 CALL_ENDED = Event(
     "call_ended",
     WARNING,
@@ -432,8 +425,20 @@ OBJECT_FROZEN = Event(
     "record. If all members run, set or delete it (docs/guides/objects.md#when-copies-differ)",
     "a replicated object takes no calls; everything else is served",
 )
-CALL_SKIPPED = Event(
-    "call_skipped", WARNING, "skipped call {id}: {method} on {path}", "`--skip-calls` took effect"
+OLD_CALLS = Event(
+    "old_calls",
+    INFO,
+    "replaying calls of {name} that an earlier release has logged. If one never returns, kill "
+    "this process, start the node with quorate 0.3.0 and the --skip-calls that its log names, and "
+    "stop it with SIGTERM (docs/operations/compatibility.md)",
+    "after an upgrade: the node runs users' code itself, without a limit of time",
+)
+CLASS_BEHAVIOUR = Event(
+    "class_behaviour",
+    WARNING,
+    "{advice}",
+    "a replicated class is stored with behaviour 1, and needs `@quorate.behaviour(2)`",
+    key="name",
 )
 CLASS_ADVICE = Event(
     "class_advice",

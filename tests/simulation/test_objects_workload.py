@@ -47,10 +47,6 @@ SCRIPTS = {
     "switches-without-a-trial": (UPGRADES, "1 0s seal /a; 1 1s upgrade 1 10ms"),
     "runs-an-upgrade-twice": (PLAIN, f"{ONE_ITEM}2 1s upgrade 1 10ms; 2 2s edit 1 10ms"),
     "converts-at-the-present-time": (PLAIN, f"{ONE_ITEM}2 1s upgrade 1 10ms"),
-    "converts-the-living-object": (
-        "queries are current",
-        "1 0s put /a x 1; 1 0s seal /a; 2 1s upgrade 1 10ms; 1 3s look /a; 2 3.9s renew 1 10ms",
-    ),
     "queries-without-sync": (
         "queries are current",
         (
@@ -99,7 +95,7 @@ def test_a_conversion_serves_a_parked_call_and_old_code_stops_no_node():
 
 
 @pytest.mark.long
-def test_a_class_goes_from_level_1_through_edits_and_back():
+def test_a_class_goes_through_edits_and_back():
     """A parked call outlives every switch. The way back across the upgrade is held back."""
     rolls = ("upgrade", "renew", "edit", "upgrade", "downgrade")
     script = f"{THREE}duration 9s; {ONE_ITEM}1 1s take /a x 50; " + "".join(
@@ -125,12 +121,6 @@ def test_a_call_may_differ_or_do_harm_on_any_nodes(nodes, effect):
     figures = passed(scenario(THREE + ONE_ITEM + "".join(calls) + KILL)).figures
     assert figures.get("mended") is None
     assert figures.get("differed" if effect not in HARMS else "runners_ended")
-
-
-def test_an_object_that_was_set_at_level_1_has_all_its_fields_at_level_2():
-    """The set leaves out fields with defaults, and the upgrade reads them."""
-    script = f"{ONE_ITEM}1 0.5s set /a; 2 1s renew 1 10ms; 2 2.5s edit 1 10ms"
-    assert passed(scenario(script)).figures["upgraded"] == 1
 
 
 def test_a_command_with_another_result_on_every_node_outlasts_a_restart_of_all():

@@ -28,7 +28,7 @@ class Members(Replicas):
         self.auditors = {n: Auditor(n, self.trees[n - 1].state, "") for n in self.ids}
         self.switches = ClassSwitches(1, self.tree.state, ())
 
-    def make_trees(self, classes: tuple[type, ...], skipped: tuple[str, ...]) -> list[Tree]:
+    def make_trees(self, classes: tuple[type, ...]) -> list[Tree]:
         return [Tree(host=host_with(*classes)) for _ in self.ids]
 
     def both(self, step: Callable[[Tree], Any]) -> Any:
@@ -62,7 +62,7 @@ class Members(Replicas):
     def tick(self, *, may_switch: bool = False) -> None:
         self.time_ms += TICK_MS
         heard = [node for node in self.ids if node not in self.silent]
-        runs = self.switches.proposals([1], 1, 2, self.time_ms) if may_switch else []
+        runs = self.switches.proposals([1], 1, self.time_ms) if may_switch else []
         for node in heard:
             auditor = self.auditors[node]
             self.trees[node - 1].host.time_ms = self.time_ms

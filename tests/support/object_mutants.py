@@ -5,7 +5,6 @@ from typing import Any
 from quorate.client.core import requests
 from quorate.lab.mutants.mutant import Group, Patches
 from quorate.objects.instance import Instance
-from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.metering import Meter
 from quorate.objects.runner.core import Runner
 from quorate.objects.timers import Timers
@@ -62,9 +61,3 @@ def converts_at_the_present_time(original: Any, self: Runner, old: Any, key: int
     with Patches() as meanwhile:
         meanwhile.put(old.active, "since", pack_call(b"", self._work.moment.time_ms, 0, 0))
         return original(self, old, key)
-
-
-@SCRIPTED.mutant(Level1Instance, "upgraded", _DOCS)
-def converts_the_living_object(self: Level1Instance, kind: Any, _call: bytes) -> Any:
-    """At feature level 1 a conversion gets a copy, because it may be only a trial."""
-    return self._of(self.active, self.path, kind, kind.convert(self.live_object()))

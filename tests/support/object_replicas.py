@@ -9,7 +9,9 @@ from quorate.client.core import requests
 from quorate.client.core.recipes import calls
 from quorate.client.core.requests import Request
 from quorate.errors import OutcomeUnknown
-from quorate.objects.classes import register
+from quorate.migration.level1.classes import fingerprints_of
+from quorate.objects.active import ActiveClass
+from quorate.objects.classes import ObjectClass, register
 from quorate.objects.host import Host
 from quorate.objects.wire import LATER, PARKED, UNSURE
 from quorate.protocol import zookeeper_client as wire
@@ -17,7 +19,7 @@ from quorate.protocol.zookeeper import REPLY_HEADER
 from quorate.tree.objects.audits import MARK, Audit, hash_of
 from quorate.tree.objects.classes import Switch, switch_to
 from quorate.tree.sessions.sessions import Owner
-from quorate.tree.state import check_state
+from quorate.tree.state import State, check_state
 from quorate.tree.tree import Tree
 
 OWNER = Owner(1, 1, 1)
@@ -49,14 +51,22 @@ def level_1_switch(cls: type, previous: int = 0) -> Switch:
     return Switch(1, previous, kind.version, kind.fingerprint, conversion, kind.name.encode())
 
 
-def host_with(*classes: type, skipped: tuple[str, ...] = ()) -> Host:
+def level_2_switch(state: State, kind: ObjectClass) -> Switch:
+    """The switch that a leader of feature level 2 has logged, where classes ran in the nodes."""
+    active = state.classes.get(kind.name.encode()) or ActiveClass(b"")
+    lineage = kind.node_layout.follow(active.lineage, active.kind and active.kind.layout)
+    return switch_to(state, kind, 1)._replace(conversion=kind.node_layout.shape, lineage=lineage)
+
+
+def host_with(*classes: type) -> Host:
     """Offers the last of these texts of one class, and has kept the others."""
     kinds = [register(cls, is_checked=False) for cls in classes]
 
-    def find_kept(_name: bytes, fingerprint: int) -> Any:
-        return next((kind for kind in kinds if fingerprint in kind.fingerprints()), None)
+    def find_kept(_name: bytes, fingerprint: int, is_level_1: bool = False) -> Any:
+        listed = fingerprints_of if is_level_1 else ObjectClass.fingerprints
+        return next((kind for kind in kinds if fingerprint in listed(kind)), None)
 
-    return Host(kinds[-1:], skipped, find_kept)
+    return Host(kinds[-1:], find_kept)
 
 
 class Replicas:
@@ -65,19 +75,19 @@ class Replicas:
     They start with the oldest version of the first class; ``switch`` goes on to another.
     """
 
-    def __init__(self, *classes: type, skipped: tuple[str, ...] = (), level: int = 2) -> None:
-        self.trees = self.make_trees(classes, skipped)
+    def __init__(self, *classes: type, level: int = 2) -> None:
+        self.trees = self.make_trees(classes)
         self.tree = self.trees[0]
         self.kind = register(classes[0], is_checked=False)
         self.time_ms = 1_000
         self.tokens = count(1)
         self.session = self.open()
         oldest = self.kind.versions()[-1]
-        first = switch_to(self.tree.state, oldest, 1) if level > 1 else level_1_switch(oldest.cls)
+        first = level_2_switch(self.tree.state, oldest) if level > 1 else level_1_switch(oldest.cls)
         self.both(lambda tree: tree.switch(first, 1, DATE_MS))
 
-    def make_trees(self, classes: tuple[type, ...], skipped: tuple[str, ...]) -> list[Tree]:
-        return [Tree(host=host_with(*classes, skipped=skipped)) for _ in range(2)]
+    def make_trees(self, classes: tuple[type, ...]) -> list[Tree]:
+        return [Tree(host=host_with(*classes)) for _ in range(2)]
 
     def both(self, step: Callable[[Tree], Any]) -> Any:
         self.trees[1].restore(list(self.trees[1].snapshot()))
@@ -93,7 +103,7 @@ class Replicas:
 
     def switch(self, cls: type, epoch: int = 1) -> None:
         self.kind = register(cls, is_checked=False)
-        run = switch_to(self.tree.state, self.kind, 1)
+        run = level_2_switch(self.tree.state, self.kind)
         self.both(lambda tree: tree.switch(run, epoch, DATE_MS))
 
     def mark(self, path: str = "/o") -> None:

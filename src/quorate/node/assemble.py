@@ -275,7 +275,6 @@ def _server_settings(
             copies_bytes_max=copies_bytes_max(memory_limit_bytes()) if code else 0,
             earlier_environment=code.earlier_environment if code else "",
             retired_classes=settings.retired_classes,
-            skipped_calls=settings.skipped_calls,
             group=settings.group or 0,
             group_servers=settings.groups or (),
             groups_secret=secret.secret if secret else b"",

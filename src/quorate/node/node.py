@@ -220,7 +220,7 @@ class Node:
     def _make_threads(self) -> None:
         """Create the log, snapshot and scrub threads without starting them."""
         store, settings, measures = self._store, self._settings, self._measures
-        # Not in the thread's own context: classes with behaviour 1 see that of the turn.
+        # Not in the thread's own context: stored calls of level 1 see that of the turn.
         post = partial(self._loop.call_soon_threadsafe, context=copy_context())
         store.repaired, store.settled = events.DISK_REPAIRED.log, events.LOG_SETTLED.log
         self._disk_watch = DiskWatch(measures, settings.slow_disk_ms)

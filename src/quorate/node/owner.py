@@ -124,7 +124,7 @@ class ProcessOwner:
         try:
             with (
                 _handling_stop(signalled),
-                _guarding_calls(node),
+                _freeing_cycles(node),
                 memory.giving_back(
                     lambda: (
                         service.tree.state.size_bytes
@@ -196,24 +196,22 @@ def _handling_stop(stop: Callable[[str], None]) -> Iterator[list[int]]:
 
 
 @contextlib.contextmanager
-def _guarding_calls(node: Node) -> Iterator[None]:
-    """Guard the process against the loops and the garbage of replicated classes, if it has any."""
+def _freeing_cycles(node: Node) -> Iterator[None]:
+    """Free the cyclic garbage of replicated classes, if the node has any."""
     tree = node.server.service.tree
     host = tree.host
     if not host.has_code:
         yield
         return
     from quorate.node.objects.cycles import OBJECT_ZNODES, Cycles  # noqa: PLC0415 - with classes
-    from quorate.node.objects.signals import CallSignals  # noqa: PLC0415
 
-    signals = CallSignals(host, lambda: not node.server.is_serving())
     cycles = Cycles(
-        lambda: host.running is not None,
+        lambda: host.is_calling,
         lambda: len(tree.znodes) + (OBJECT_ZNODES - 1) * len(host.instances),
         lambda: any(
             active.kind is not None and active.kind.has_sharing
             for active in tree.state.classes.values()
         ),
     )
-    with signals.installed(), cycles.installed():
+    with cycles.installed():
         yield

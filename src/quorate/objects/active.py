@@ -1,12 +1,15 @@
 """The replicated record of which code the cluster currently runs for each class."""
 
 from functools import cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from quorate.errors import ClassMissing
 from quorate.late_imports import late_import
-from quorate.objects.declare import LATEST_BEHAVIOUR
+from quorate.objects.declare import FIRST_BEHAVIOUR, LATEST_BEHAVIOUR
 from quorate.objects.wire import NO_CALL, RECORD_MARK
+
+if TYPE_CHECKING:
+    from quorate.migration.behaviour import Verdict
 
 
 class ActiveClass:
@@ -18,10 +21,10 @@ class ActiveClass:
         shape: the hash of the fields and annotations of that code (``Layout.shape``).
         lineage: the encoded history of earlier shapes, for conversions; empty at feature level 1.
         since: log time, date and random seed of the last switch, packed as ``wire.CALL_HEAD``.
-        behaviour: which release's rules its calls follow, if it has a lineage.
+        behaviour: 1 if it has run at feature level 1 and has not declared 2 since; needs a lineage.
         kind: this node's ``ObjectClass`` with that fingerprint, or None; not replicated.
         is_in_runner: this is a runner's copy of the row, so no other node repeats its calls.
-        row: the cache of ``tree.queries.row_of``.
+        row: the cache of ``tree.objects.queries.row_of``.
     """
 
     def __init__(self, name: bytes, version: int = 0, fingerprint: int = 0) -> None:
@@ -46,6 +49,15 @@ class ActiveClass:
         """Return ``Instance``, or ``Level1Instance`` if the class runs at feature level 1."""
         return _instance_type(is_audited=bool(self.lineage))
 
+    def verdict(self) -> Verdict | None:
+        """Return what the active code may still do if the class has behaviour 1; else None."""
+        if self.behaviour != FIRST_BEHAVIOUR or self.kind is None:
+            return None
+        with late_import():
+            from quorate.migration.behaviour import verdict_on  # noqa: PLC0415 - old data
+
+        return verdict_on(self.kind)
+
     def why_missing(self) -> str:
         """Return the error message for an operator whose node lacks the active code."""
         return (
@@ -53,6 +65,14 @@ class ActiveClass:
             "never had that code. Copy the .py and .json files in code/ of another member's data "
             "directory into code/ of this one, and start it again (docs/guides/objects.md#edits)"
         )
+
+
+def not_given(name: bytes, version: int) -> ClassMissing:
+    """Return the error for a node that has no code at all of a class that its data needs."""
+    return ClassMissing(
+        f"the cluster's data needs {name.decode()} version {version}, which this node does not "
+        "have. Add the class to --objects (docs/guides/objects.md#edits)"
+    )
 
 
 def running(kind: Any) -> ActiveClass:
@@ -94,7 +114,10 @@ def stored_type() -> Any:
 
 def _instance_type(*, is_audited: bool) -> Any:
     with late_import():  # loads msgspec
-        from quorate.objects.instance import Instance  # noqa: PLC0415
-        from quorate.objects.level1.instance import Level1Instance  # noqa: PLC0415
+        if is_audited:
+            from quorate.objects.instance import Instance  # noqa: PLC0415
 
-    return Instance if is_audited else Level1Instance
+            return Instance
+        from quorate.migration.level1.instance import Level1Instance  # noqa: PLC0415 - old data
+
+    return Level1Instance

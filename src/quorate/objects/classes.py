@@ -6,21 +6,24 @@ An ``ObjectClass`` is immutable, and shared by all nodes and threads of a proces
 from contextlib import suppress
 from functools import cached_property, lru_cache
 from hashlib import blake2b
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from quorate.errors import InvalidClass
-from quorate.objects.declare import BEHAVIOUR, FIRST_BEHAVIOUR, PREVIOUS, version_of
-from quorate.objects.determinism import findings
+from quorate.late_imports import late_import
+from quorate.objects.declare import BEHAVIOUR, PREVIOUS, version_of
 from quorate.objects.interface import Interface, Method, interface_of, unresolved
 from quorate.objects.kept.constants import with_constants
-from quorate.objects.level1.classes import Level1Class
 from quorate.objects.metering import STEPS_MAX, Meter, OutOfSteps, instrument, is_transparent
 from quorate.objects.own_files import code_of, is_shipped
 from quorate.objects.raising import is_deliberate
 from quorate.objects.running import within
+from quorate.objects.side_effects import findings
 from quorate.objects.source import Source
 from quorate.objects.values import Layout, Unfit
 from quorate.objects.wire import CALL_HEAD, NO_CALL, STATE_BYTES_MAX
+
+if TYPE_CHECKING:
+    from quorate.migration.level1.classes import Level1Class
 
 _ASKED_AT: Final = CALL_HEAD.size
 _ANALYSED: Final[dict[tuple[type, str], ObjectClass]] = {}
@@ -30,7 +33,7 @@ _ANALYSED: Final[dict[tuple[type, str], ObjectClass]] = {}
 def register(cls: type, *, is_checked: bool = True) -> ObjectClass:
     """Prepare a class and its earlier versions to run on a node.
 
-    With ``is_checked``, also refuse a class whose source looks nondeterministic.
+    With ``is_checked``, also refuse a class whose source acts outside its object.
 
     Raises:
         InvalidClass: the class cannot be replicated; the message says where and why.
@@ -55,8 +58,6 @@ def _register(cls: Any, name: str) -> ObjectClass:
     try:
         kind = _ANALYSED.pop((cls, name), None) or ObjectClass(cls, name)
         kind.check_new()
-        if kind.behaviour == FIRST_BEHAVIOUR:
-            Level1Class(kind)
     except NameError as error:
         raise unresolved(name, error) from None
     return kind
@@ -73,7 +74,7 @@ class ObjectClass:
         is_shipped: it comes with quorate. Equal on all nodes, since the fingerprint covers it.
         methods: the commands and queries, by encoded name.
         node_layout, node_methods: for calls that run in every node, by the rules of level 2.
-        findings: the warnings of the determinism check (``determinism.py``).
+        findings: what the check of its source has found (``side_effects.py``).
         is_transparent: attribute access and operators on its state cannot bypass the undo journal.
     """
 
@@ -97,7 +98,7 @@ class ObjectClass:
         self.methods = {key.encode(): each for key, each in methods.items()}
         self.node_layout: Layout = self.layout
         if not self.is_shipped:
-            with suppress(InvalidClass):  # no earlier release has run this class
+            with suppress(InvalidClass):  # then no log has calls of it that nodes must run
                 before = older.node_layout if older else None
                 self.node_layout = Layout(cls, name, modules, before, is_level_2=True)
         self.node_methods = self.methods
@@ -115,7 +116,7 @@ class ObjectClass:
         return f"{self.name} version {self.version}"
 
     def check_source(self) -> None:
-        """Raise ``InvalidClass`` if the static check has found nondeterministic code."""
+        """Raise ``InvalidClass`` if the static check has found forbidden code."""
         if self.findings:
             lines = [f"{self.cls.__name__} cannot be replicated:", *self.findings]
             raise InvalidClass("\n  ".join(lines))
@@ -147,15 +148,17 @@ class ObjectClass:
     @cached_property
     def level1(self) -> Level1Class | None:
         """The adapter that runs this class at feature level 1; None if it needs level 2."""
+        with late_import():
+            from quorate.migration.level1.classes import Level1Class  # noqa: PLC0415 - old data
+
         try:
             return Level1Class(self)
         except InvalidClass:
             return None
 
     def fingerprints(self) -> list[int]:
-        """Return the code hashes of this version and all earlier ones, at both feature levels."""
-        kinds = [kind for each in self.versions() for kind in (each, each.level1) if kind]
-        return [kind.fingerprint for kind in kinds]
+        """Return the code hashes of this version and all earlier ones."""
+        return [kind.fingerprint for kind in self.versions()]
 
     def method_of(self, call: bytes) -> tuple[Method | None, bytes]:
         """Split an encoded call into its method (None if unknown) and its encoded arguments."""

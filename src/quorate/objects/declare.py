@@ -20,7 +20,7 @@ VERSION: Final = "__quorate_version__"
 VERSION_MAX: Final = 2**31 - 1
 
 FIRST_BEHAVIOUR: Final = 1
-"""That of release 7f81bcd."""
+"""Stored data may have this number; ``migration/behaviour.py`` says what follows from it."""
 LATEST_BEHAVIOUR: Final = 2
 
 _STORED_NAME: Final = re.compile(r"([\w.-]+:)?(?!\d)\w+(\.(?!\d)\w+)*(#\d+)?")
@@ -95,9 +95,9 @@ def version(number: int) -> Callable[[type[S]], type[S]]:
 
 
 def behaviour(number: int) -> Callable[[type[S]], type[S]]:
-    """Choose the rules that a class runs by: 1 are those of release 7f81bcd, 2 the present ones.
+    """Declare with 2 that a class which is stored with behaviour 1 is fit for the present rules.
 
-    Without it, a class keeps the rules that it has in its cluster, and a new class gets 2.
+    Other classes do not need it. Without it, a class keeps the number that it has in its cluster.
     """
     if type(number) is not int or number not in (FIRST_BEHAVIOUR, LATEST_BEHAVIOUR):
         raise InvalidClass(f"a behaviour is 1 or 2, not {number!r}")

@@ -2,38 +2,24 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from hashlib import blake2b
 from traceback import format_exception
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from quorate.errors import ClassMissing, InvalidClass
-from quorate.objects.active import ActiveClass
+from quorate.errors import InvalidClass
+from quorate.late_imports import late_import
+from quorate.objects.active import ActiveClass, not_given
 from quorate.objects.throttle import Throttle
 from quorate.objects.timers import Timers
-from quorate.objects.wire import PARKED, failed, method_of
+from quorate.objects.wire import PARKED, method_of
 from quorate.tracebacks import described
 
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
-    from quorate.objects.level1.classes import Level1Class
 
 REPORTS_MAX: Final = 60
 FAILURES_MAX: Final = 10
 """The most ``call_failed`` events that may be queued; formatting a traceback is slow."""
 STEPS_PER_LOG_BYTE: Final = 4
-
-Running: TypeAlias = tuple[str, bytes, bytes, bytes]
-
-
-def call_id(path: bytes, call: bytes) -> str:
-    """Return a short id of a call that is the same on every node and after a restart."""
-    return blake2b(path + call, digest_size=6).hexdigest()
-
-
-def run_query(instance: Any, call: bytes) -> bytes:
-    """Run a query on an object and return the encoded answer; the default ``Host.run_query``."""
-    answer: bytes = instance.query(call)
-    return answer
 
 
 class AuditHashes(NamedTuple):
@@ -49,8 +35,8 @@ class Host:
 
     Args:
         classes: the classes that the node was started with, which it *offers* to the cluster.
-        skipped: the ``call_id`` of each command that an operator has told the node not to run.
         find_kept: loads an earlier version from the data directory, by name and fingerprint.
+            It is also given ``is_level_1=True`` if that is a fingerprint of feature level 1.
 
     Attributes:
         classes: the offered code, by name.
@@ -64,9 +50,10 @@ class Host:
         foreign_until_ms: calls up to this log time first ran under other Python or library
             versions.
         marked: this node's hashes for the audit in progress.
-        running: what runs now (command, query or upgrade), class, path and call; for a watchdog.
-        label: if set, wraps each command; it is given ``running``, the function and its arguments.
-        run_query: a hook for recordings, since a query's timeout is not reproducible.
+        is_calling: a command, query or conversion runs now.
+        has_run_old_calls: this node has itself run a command of a user's class, as only data from
+            below feature level 3 makes it do.
+        on_old_calls: is told the name of the class before the first of those.
         reports: events and their fields, for the node's log.
         waiting_for: by class, why it is not active, or not at the offered code.
         time_ms, date_ms: this node's estimate of the log's clock, for queries.
@@ -79,8 +66,7 @@ class Host:
     def __init__(
         self,
         classes: Iterable[ObjectClass] = (),
-        skipped: Iterable[str] = (),
-        find_kept: Callable[[bytes, int], ObjectClass | None] | None = None,
+        find_kept: Callable[..., ObjectClass | None] | None = None,
     ) -> None:
         self.classes: dict[bytes, ObjectClass] = {}
         for kind in classes:
@@ -97,9 +83,8 @@ class Host:
         self.doubts: dict[bytes, int] = {}
         self.foreign_until_ms = -1
         self.marked: AuditHashes | None = None
-        self.running: Running | None = None
-        self.label: Callable[..., bytes] | None = None
-        self.run_query: Callable[[Any, bytes], bytes] = run_query
+        self.is_calling = self.has_run_old_calls = False
+        self.on_old_calls: Callable[[str], None] | None = None
         self.reports: deque[tuple[str, dict[str, object]]] = deque(maxlen=REPORTS_MAX)
         self.waiting_for: dict[bytes, str] = {}
         self.time_ms = self.date_ms = self.replay_bytes = 0
@@ -107,7 +92,6 @@ class Host:
         self.observer: Callable[[bytes, bytes, bytes, int, int], None] | None = None
         self.tick_observer: Callable[[list[Any]], None] | None = None
         self.find_kept = find_kept
-        self._skipped = tuple(skipped)
 
     @property
     def has_code(self) -> bool:
@@ -121,75 +105,43 @@ class Host:
 
     # ---- code ----------------------------------------------------------------------------------
 
-    def _find(self, name: bytes, fingerprint: int, pick: Callable[[ObjectClass], Any]) -> Any:
-        """Return the first ``pick(version)`` with this fingerprint; try code on disk last."""
-
-        def among(newest: ObjectClass | None) -> Any:
-            kinds = map(pick, newest.versions() if newest else ())
-            return next((each for each in kinds if each and each.fingerprint == fingerprint), None)
-
-        found = among(self.classes.get(name))
-        if found is None and self.find_kept is not None:
-            return among(self.find_kept(name, fingerprint))
-        return found
-
     def bind(self, active: ActiveClass) -> None:
         """Set ``active.kind`` to this node's copy of the code that the cluster runs.
 
-        At feature level 2 it is None if the node has only another version of the class: the node
-        then waits for the cluster to switch to that version.
+        It is None if the node has only another version of the class: the node then waits for the
+        cluster to switch to that version. A class of feature level 1 cannot wait.
 
         Raises:
             ClassMissing: the node lacks the code and cannot wait for a switch.
         """
+        name, fingerprint = active.name, active.fingerprint
         if not active.lineage:
-            active.kind = self.level1(active.name, active.version, active.fingerprint).owner
+            with late_import():
+                from quorate.migration.level1.switches import find_class  # noqa: PLC0415 - old data
+
+            active.kind = find_class(self, name, active.version, fingerprint).owner
             return
-        active.kind = self._find(active.name, active.fingerprint, lambda kind: kind)
-        if active.kind is None and active.name not in self.classes:
-            raise _not_given(active.name, active.version)
-
-    def level1(
-        self, name: bytes, version: int, fingerprint: int, conversion: int = 0
-    ) -> Level1Class:
-        """Return the given version of a class, adapted to run at feature level 1.
-
-        Raises:
-            ClassMissing: this node does not have it, and must stop.
-        """
-
-        def pick(kind: ObjectClass) -> Level1Class | None:
-            old = kind.level1 if kind.version == version else None
-            return old if old is not None and conversion in (0, old.conversion) else None
-
-        found: Level1Class | None = self._find(name, fingerprint, pick)
-        if found is not None:
-            return found
-        if name not in self.classes:
-            raise _not_given(name, version)
-        raise ClassMissing(
-            f"the cluster's data needs {name.decode()} version {version} as release 7f81bcd ran "
-            "it, and this node has other code. Upgrade quorate on all nodes first, with the class "
-            "as it was; then edit it (docs/operations/compatibility.md#upgrading)"
-        )
+        active.kind = _version_among(self.classes.get(name), fingerprint)
+        if active.kind is None and self.find_kept is not None:
+            active.kind = _version_among(self.find_kept(name, fingerprint), fingerprint)
+        if active.kind is None and name not in self.classes:
+            raise not_given(name, active.version)
 
     # ---- calls ---------------------------------------------------------------------------------
+
+    def note_old_call(self, name: bytes) -> None:
+        """This node is about to run a command of a user's class, and nothing could end it."""
+        if not self.has_run_old_calls and self.on_old_calls is not None:
+            self.on_old_calls(name.decode())
+        self.has_run_old_calls = True
 
     def command(
         self, instance: Any, path: bytes, call: bytes, size_max: int, steps_used: int
     ) -> bytes:
-        """Run a command, unless the operator has said to skip it."""
-        if self._skipped and call_id(path, call) in self._skipped:
-            self.wants_snapshot = True
-            instance.refused_bytes = instance.steps = 0
-            self.report("call_skipped", instance, path, call, id=call_id(path, call))
-            return failed("it did not return, and an operator has skipped it; nothing changed")
-        self.running = ("command", instance.name, path, call)
-        if (label := self.label) is None:
-            answer: bytes = instance.command(call, size_max, steps_used)
-        else:
-            answer = label(self.running, instance.command, call, size_max, steps_used)
-        self.running = None
+        """Run a command."""
+        self.is_calling = True
+        answer: bytes = instance.command(call, size_max, steps_used)
+        self.is_calling = False
         self.replay_bytes += 1 + instance.steps // STEPS_PER_LOG_BYTE
         if instance.error is not None:
             self._note_error(instance, path, call, answer)
@@ -197,9 +149,9 @@ class Host:
 
     def query(self, instance: Any, path: bytes, call: bytes) -> bytes:
         """Run a query."""
-        self.running = ("query", instance.name, path, call)
-        answer = self.run_query(instance, call)
-        self.running = None
+        self.is_calling = True
+        answer: bytes = instance.query(call)
+        self.is_calling = False
         if instance.error is not None:
             self._note_error(instance, path, call, answer)
         return answer
@@ -218,8 +170,6 @@ class Host:
         self.reports.append((event, {"method": method, "path": path.decode(), **more}))
 
 
-def _not_given(name: bytes, version: int) -> ClassMissing:
-    return ClassMissing(
-        f"the cluster's data needs {name.decode()} version {version}, which this node does not "
-        "have. Add the class to --objects (docs/guides/objects.md#edits)"
-    )
+def _version_among(newest: ObjectClass | None, fingerprint: int) -> ObjectClass | None:
+    versions = newest.versions() if newest else ()
+    return next((kind for kind in versions if kind.fingerprint == fingerprint), None)

@@ -6,21 +6,17 @@ setData, and a node runs methods for no more steps than one command may take.
 
 import zlib
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec import msgpack
 
-from quorate.objects.declare import FIRST_BEHAVIOUR
+from quorate.late_imports import late_import
 from quorate.objects.instance import Instance
-from quorate.objects.level1.instance import Level1Instance
-from quorate.objects.metering import STEPS_MAX
 from quorate.objects.running import Unusable
 from quorate.objects.shipped_leases import above_zxid
 from quorate.objects.wire import (
     IMPORT,
     IMPORT_HEAD,
-    RESULT,
-    STATE_BYTES_MAX,
     pack_call,
     unpack_call,
 )
@@ -73,26 +69,11 @@ def imported(active: ActiveClass, path: bytes, asked: bytes, call: bytes, zxid: 
         make = partial(layout.convert_untrusted, saved.base, shape, saved.version, active.lineage)
         instance = Instance.create(active, path, call, make)
     else:
-        instance = _of_level_1(active, path, saved, call)
+        with late_import():
+            from quorate.migration.level1.imported import replayed  # noqa: PLC0415 - old data
+
+        instance = replayed(active, path, saved, call)
     raised: Instance = above_zxid(instance, zxid, call)
     if raised is not instance:
         raised.creation_steps += instance.creation_steps
     return raised
-
-
-def _of_level_1(active: ActiveClass, path: bytes, saved: Saved, call: bytes) -> Instance:
-    if saved.version != active.code().version:
-        raise Unusable(f"version {saved.version} of the class has saved it at feature level 1")
-    is_first = active.is_in_runner and active.behaviour == FIRST_BEHAVIOUR
-    it: Any = (Level1Instance if is_first else Instance).of_data(active, path, saved.base, call)
-    steps = 0
-    for each in saved.calls:
-        if steps > STEPS_MAX or it.command(each, STATE_BYTES_MAX, steps)[:1] != RESULT:
-            raise Unusable(
-                "the commands since its last save cannot be repeated; restore the backup into a "
-                "spare cluster, and import from a backup of that"
-            )
-        steps += 0 if active.is_in_runner else it.steps
-    new: Instance = it.converted(active)
-    new.creation_steps += steps
-    return new

@@ -21,9 +21,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from quorate.errors import ClassMissing, NotYet
 from quorate.fast_zlib import crc32
 from quorate.objects.classes import ObjectClass
-from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.objects.interface import Method, raised
-from quorate.objects.level1.classes import UNLIMITED_STEPS
 from quorate.objects.metering import STEPS_MAX, Meter
 from quorate.objects.running import History, Unusable, as_in_every_node, retry_ms_of, within
 from quorate.objects.values import Tracker, Unfit, plain
@@ -65,7 +63,7 @@ _ASKED_AT: Final = CALL_HEAD.size
 
 
 class Instance:
-    """A node's copy of one replicated object, at feature level 2.
+    """A node's copy of one replicated object.
 
     Attributes:
         counted: the size that quotas are charged: the encoded size at the last ``recount``.
@@ -115,7 +113,7 @@ class Instance:
             Unusable: ``make`` failed, or its result cannot be saved.
         """
         kind: ObjectClass = active.code()
-        meter = Meter(UNLIMITED_STEPS if active.behaviour == FIRST_BEHAVIOUR else CONVERSION_STEPS)
+        meter = Meter(CONVERSION_STEPS)
         try:
             base, tracker = active.layout().save(within(call, meter, make), size_max)
         except Unfit as error:

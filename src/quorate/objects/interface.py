@@ -4,16 +4,14 @@ It needs annotations but no source code. ``value_codec.py`` describes the two fo
 
     arguments   a msgpack map or array of plain forms; or EXACT and a map of each one's bytes
     result      either form; exact only if the arguments begin with EXACT or with msgpack's widest
-                map header, or if there is no plain one. Earlier releases read that header, but do
-                not write it. Their unknown fields are dropped, as they expect; others' are refused.
+                map header, or if there is no plain one. Stored calls may lack that header. Their
+                unknown fields are dropped; those of other calls are refused.
 """
 
 import builtins
 import dis
 import inspect
-import re
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from copy import deepcopy
 from datetime import datetime, timedelta
 from functools import lru_cache, partial
@@ -33,15 +31,11 @@ from quorate.objects.value_codec import EXACT, ValueCodec
 from quorate.objects.values import Unfit
 from quorate.objects.values.meaning import Meaning
 from quorate.objects.values.records import ABSENT
-from quorate.objects.wire import ANSWER_BYTES_MAX, FAILED, RESULT
+from quorate.objects.wire import RESULT
 
 ARGUMENTS_BYTES_MAX: Final = 1 << 26
 """Bounds a client's work to encode one argument; nodes enforce a lower limit."""
 
-_MISFIT: Final = FAILED + b"the arguments do not fit "
-_UNKNOWN_AT_LEVEL_2: Final = re.compile(
-    re.escape(_MISFIT) + rb".*the class \S+ would be lost; write"
-)
 _NUMBERS: Final = (int, float, int | None, float | None)
 _MILLISECOND: Final = timedelta(milliseconds=1)
 _MAP_32: Final = b"\xdf"
@@ -211,22 +205,6 @@ class Method:
             raw[key] = Raw(each)
         return codec.encode(raw)
 
-    def plain_fallback(
-        self, asked: bytes, answer: bytes, args: Sequence[Any], kwargs: Mapping[str, Any]
-    ) -> bytes:
-        """Re-encode a call as plain msgpack if a node below level 3 needs that; else ``b""``."""
-        is_exact = asked.startswith(self._prefix + EXACT)
-        is_level_1 = answer.startswith(_MISFIT) and not answer.startswith(
-            _MISFIT + b"the cluster's"
-        )
-        is_of_stub = self._result.is_stub and _UNKNOWN_AT_LEVEL_2.match(answer)
-        if is_exact and self._is_plain and (is_level_1 or is_of_stub):
-            given = self._in_milliseconds(self.signature.bind(*args, **kwargs).arguments)
-            parts = {k: self._codecs[k].plain(it, ARGUMENTS_BYTES_MAX) for k, it in given.items()}
-            if all(parts.values()):
-                return self._prefix + self._join_arguments(parts)
-        return b""
-
     def read(self, answer: bytes) -> Any:
         """Return the value in a final answer, or raise its error."""
         if answer[:1] == RESULT:
@@ -261,25 +239,7 @@ class Method:
         is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
         return asdict((self._by_position if is_array else self._by_name)(body))
 
-    def plain_arguments(self, body: bytes) -> bytes:
-        """Convert arguments in exact form to the plain form of this code; raises if they misfit."""
-        taken, given = self.take(body), _decode_exact_parts(body[1:])
-        parts = {key: self._codecs[key].plain(taken[key], ARGUMENTS_BYTES_MAX) for key in given}
-        return self._join_arguments(parts) if all(parts.values()) else body
-
-    def exact_answer(self, answer: bytes, body: bytes) -> bytes:
-        """Give names to the members and positions in a plain answer, if its caller reads them."""
-        if answer[:1] == RESULT and self._result.needs_names and body[:1] in _KNOWS_EXACT:
-            with suppress(Exception):  # from ``__post_init__``, or a wrong annotation
-                value = self._result.decode(answer[1:])
-                size_max = ARGUMENTS_BYTES_MAX if self.is_query else ANSWER_BYTES_MAX
-                has_hook = self._result.shape.has_hook
-                return RESULT + self._result.pack(
-                    value, size_max, prefers_exact=has_hook, is_result=True
-                )
-        return answer
-
-    # ---- a node at level 2 ---------------------------------------------------------------------
+    # ---- a node or runner ----------------------------------------------------------------------
 
     def take(self, body: bytes) -> dict[str, Any]:
         """Decode all arguments, with defaults; raises if they do not fit."""

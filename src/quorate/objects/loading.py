@@ -18,7 +18,7 @@ _FILE_BYTES_MAX = 16 << 20
 def load_classes(text: str) -> tuple[ObjectClass, ...]:
     """Import and register a list like ``shop.py:Stock,Orders,mail.queues:Outbox``.
 
-    The determinism check does not refuse a class here; the caller must inspect ``findings``.
+    The check of the source does not refuse a class here; the caller must inspect ``findings``.
 
     Raises:
         SettingsError: a class cannot be found or replicated.

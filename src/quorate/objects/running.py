@@ -48,9 +48,10 @@ def within[T](call: bytes, meter: Any, function: Callable[..., T], *arguments: A
 
 
 def as_in_every_node(error: BaseException) -> BaseException:
-    """The error of a call that runs in every node, where some may be of an earlier release.
+    """The error of a call that runs in every node, and again in each replay of the log.
 
-    Those raise ``TypeError`` in ``NotYet`` for a ``timedelta``, and all nodes must answer alike.
+    Stored logs were written with a ``TypeError`` for a ``timedelta`` in ``NotYet``, and a replay
+    must give the same answer.
     """
     if not (isinstance(error, NotYet) and error._took_timedelta):  # noqa: SLF001
         return error

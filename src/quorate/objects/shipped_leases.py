@@ -1,8 +1,8 @@
 """The leases and numbers of the shipped classes after a restore.
 
 The old cluster gave out permits, tickets, fences, ids and revisions that the backup does not know.
-The rules are here and not in those classes, so that they also hold for the code of earlier
-releases. They also apply to subclasses.
+The rules are here and not in those classes, so that they also hold for every stored text of them.
+They also apply to subclasses.
 
 Invariants:
     * while holds are withheld, a command that begins or extends a lease is not run

@@ -1,4 +1,4 @@
-"""The source code that a class's behaviour depends on, and its fingerprint.
+"""The source code that a class's behaviour depends on.
 
 That is the class, its bases, and the functions, classes and constants that they name. Only the
 same package and files in the same directory are read: libraries are not.
@@ -9,9 +9,7 @@ import builtins
 import dataclasses
 import inspect
 import sys
-from collections.abc import Iterator
 from functools import lru_cache
-from hashlib import blake2b
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -82,12 +80,15 @@ class Source:
     Args:
         cls: the class.
         with_conversion: include its ``upgrade`` method, which may be removed later.
+
+    Attributes:
+        values: the other things that the units name, such as constants, in the order of their use.
     """
 
     def __init__(self, cls: type, *, with_conversion: bool) -> None:
         self.cls = cls
         self.units: list[Unit] = []
-        self._constants: list[str] = []
+        self.values: list[Any] = []
         things: list[Any] = [
             base
             for base in cls.__mro__
@@ -103,32 +104,7 @@ class Source:
                 if _is_followed(found, thing.__module__):
                     things += [] if found in things else [found]
                 elif found is not UNKNOWN:
-                    self._constants.append(constant_of(found))
-
-    def fingerprint(self) -> int:
-        """Return a 63-bit hash of the code, ignoring formatting, comments and version suffixes."""
-        tokens = [word for unit in self.units for word in self._tokens(unit.tree, unit)]
-        text = " ".join([*tokens, *filter(None, self._constants)])
-        return int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) >> 1
-
-    def _tokens(self, node: Any, unit: Unit) -> Iterator[str]:
-        """Serialize a syntax tree; unlike ``ast.dump``, identically in every Python version."""
-        if isinstance(node, list):
-            for each in node:
-                yield from self._tokens(each, unit)
-        elif not isinstance(node, ast.AST):
-            yield ascii(node)
-        elif isinstance(node, ast.Name) and unit.resolve(node) is not UNKNOWN:
-            yield "@" if unit.resolve(node) is self.cls else declare.unversioned(node.id)
-        elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
-            yield f"({type(node).__name__}"
-            for name, value in sorted(ast.iter_fields(node)):
-                if isinstance(node, ast.JoinedStr):
-                    value = [each for each in value if getattr(each, "value", None) != ""]
-                if value not in (None, []) and not (node is unit.tree and name == "name"):
-                    yield name
-                    yield from self._tokens(value, unit)
-            yield ")"
+                    self.values.append(found)
 
 
 def _is_conversion(node: ast.stmt) -> bool:
@@ -174,7 +150,7 @@ def _is_followed(found: Any, module: str) -> bool:
 
 
 def constant_of(value: Any) -> str:
-    """Encode a constant for the code fingerprint of feature level 1; "" if it is not data."""
+    """Encode a constant for a fingerprint; "" if it is not data."""
     try:
         return codec.encode(codec.ordered(value)).hex() if not callable(value) else ""
     except (*codec.UNFIT, AttributeError):  # a table may hold a dataclass itself

@@ -1,4 +1,4 @@
-"""A node's copy of an object of a user's class, from feature level 3.
+"""A node's copy of an object of a user's class.
 
 A runner runs the methods (``runner/``), and the log has what they changed. So the copy is a base
 and the changes since, which are equal on all nodes. The node decodes them only for ``get``, audits

@@ -18,7 +18,7 @@ from quorate.protocol.four_letter import View
 from quorate.protocol.listings import Listings
 from quorate.recording.credentials import CredentialFilter, without_credentials
 from quorate.recording.image import Fields, ImageError, ImageWriter, constants, decode, encode
-from quorate.recording.objects import TRANSIENT, Classes, Given, RecordedObjects, replayed_query
+from quorate.recording.objects import Classes, Given, RecordedObjects, transient
 from quorate.recording.recorded_server import RecordedServer
 from quorate.recording.tape import ANSWER, FOLD, Tape
 from quorate.service.access.authenticator import Credentials
@@ -28,7 +28,7 @@ from quorate.service.server import CoordinationServer
 from quorate.service.settings import ServiceSettings
 
 _T = TypeVar("_T")
-_OUTSIDE = ("draw", "random_bytes", "prove", "format", "info", "find_user", "query", "find")
+_OUTSIDE = ("draw", "random_bytes", "prove", "format", "info", "find_user", "find")
 
 
 class _RecordedListings:
@@ -60,7 +60,6 @@ class Source:
         self.server = RecordedServer(draw=self._draw, random_bytes=self._random_bytes, **arguments)
         self.server.record_to(self.tape)
         service = self.server.service
-        service.tree.host.run_query = self._objects.query
         service.words.format = self._recorded(service.words.format)
         service.words.view.held = _RecordedListings(service.words.view.held, self.tape)
         self._check_credentials = service.authenticator.prove
@@ -95,15 +94,16 @@ class Source:
         outside = (
             *(self._draw, self._random_bytes, authenticator.prove),
             *(words.format, words.view.info, authenticator.find_user),
-            *(host.run_query, host.find_kept),
+            host.find_kept,
         )
         given = self._objects.by_name()
         given.update(zip(_OUTSIDE, outside, strict=True))
-        ImageWriter(emit, given, constants(), _EDITS).write(self.server)
+        edits = {kind: partial(_emptied, kind, empty) for kind, empty in transient().items()}
+        ImageWriter(emit, given, constants(), _EDITS | edits).write(self.server)
 
 
-def _without_transient(kind: type, fields: Fields) -> type:
-    fields.update(TRANSIENT[kind]())
+def _emptied(kind: type, empty: Callable[[], Fields], fields: Fields) -> type:
+    fields.update(empty())
     return kind
 
 
@@ -144,7 +144,6 @@ def _without_partial_credentials(fields: Fields) -> type:
 
 _EDITS: dict[type, Callable[[Fields], type]] = {
     RecordedServer: _plain_server,
-    **{kind: partial(_without_transient, kind) for kind in TRANSIENT},
     View: _plain_view,
     ServiceSettings: _without_secrets,
     **{kind: partial(_without_waiting_credentials, kind) for kind in (Client, GroupClient)},
@@ -166,8 +165,7 @@ class CheckpointLoader:
         self._given.update(
             dict.fromkeys(_OUTSIDE, lambda *_: answer()),
             prove=self._prove,
-            query=lambda instance, call: replayed_query(instance, call, answer()),
-            find=lambda *_: self._given.found_class(answer()),
+            find=lambda *_, **__: self._given.found_class(answer()),
         )
 
     def _prove(self, credentials: Credentials, _address: str, _frame: bytes) -> Any:

@@ -31,7 +31,7 @@ _PREFIXES = (
     # The others load and inspect code.
     *(f"quorate.objects.{name}" for name in ("active", "host", "running", "throttle", "timers")),
     *("quorate.objects.stored", "quorate.objects.work"),
-    *("quorate.objects.instance", "quorate.objects.level1.instance"),
+    *("quorate.objects.instance", "quorate.migration.level1.instance"),
 )
 _DICTS = (dict, Counter, OrderedDict, defaultdict)
 _CONTAINERS = (list, set, deque, *_DICTS)

@@ -1,10 +1,11 @@
 """Replicated objects in a recording, which holds no code.
 
-A class is recorded as a name that has its fingerprint. Two things depend on the machine, and so
-are recorded as answers: which kept code it finds, and whether it ends a query by the clock.
+A class is recorded as a name that has its fingerprint. Which kept code a node finds depends on its
+machine, and so is recorded as an answer.
 """
 
 import re
+import sys
 from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
@@ -12,38 +13,41 @@ from typing import Any, Final, NamedTuple
 
 from quorate.errors import BadInput
 from quorate.objects.classes import ObjectClass
-from quorate.objects.host import REPORTS_MAX, Host, run_query
+from quorate.objects.host import REPORTS_MAX, Host
 from quorate.objects.instance import Instance
-from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.stored import StoredInstance
-from quorate.objects.wire import OUT_OF_STEPS
 from quorate.recording.image import Fields, encode
 from quorate.recording.tape import ANSWER, Tape
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.tree.limits.work import Work
 
-TRANSIENT: Final[dict[type, Callable[[], Fields]]] = {
-    Instance: lambda: dict.fromkeys(("_it", "_tracker", "_plain_data", "_conversion", "error")),
-    StoredInstance: lambda: dict.fromkeys(("_plain_data", "_conversion")),
-    Level1Instance: lambda: dict.fromkeys(("_it", "_data", "error")),
-    Host: lambda: {"reports": deque(maxlen=REPORTS_MAX), "label": None},
-    Work: lambda: {"on_pulse": None},
-}
-"""Caches of users' objects, and what serves the log or driver: checkpoints have these values."""
-
-IGNORED: Final[dict[type, Container[object]]] = {
-    **{kind: empty() for kind, empty in TRANSIENT.items()},
-    Instance: {*TRANSIENT[Instance](), "history", "size_bound", "_replay_steps_left"},
-    StoredInstance: {*TRANSIENT[StoredInstance](), "history"},
-}
-"""Not compared. When an object is saved is each process's own affair; see ``differing_object``."""
-
 _NAME: Final = re.compile(r"--data, or --objects .* of (\w+) .*\(([0-9a-f]+)\.(\d+)\)")
 
 
+def transient() -> dict[type, Callable[[], Fields]]:
+    """Caches of users' objects, and what serves the log or driver, as checkpoints have them."""
+    found: dict[type, Callable[[], Fields]] = {
+        Instance: lambda: dict.fromkeys(("_it", "_tracker", "_plain_data", "_conversion", "error")),
+        StoredInstance: lambda: dict.fromkeys(("_plain_data", "_conversion")),
+        Host: lambda: {"reports": deque(maxlen=REPORTS_MAX), "on_old_calls": None},
+        Work: lambda: {"on_pulse": None},
+    }
+    if old := sys.modules.get("quorate.migration.level1.instance"):  # else no such object exists
+        found[old.Level1Instance] = lambda: dict.fromkeys(("_it", "_data", "error"))
+    return found
+
+
+def ignored() -> dict[type, Container[object]]:
+    """Not compared. When an object is saved is each process's own affair (``differing_object``)."""
+    found = {kind: set(empty()) for kind, empty in transient().items()}
+    found[Instance] |= {"history", "size_bound", "_replay_steps_left"}
+    found[StoredInstance] |= {"history"}
+    return dict(found)
+
+
 def _parts(kind: ObjectClass) -> list[Any]:
-    """What a server may hold of a class."""
-    return [part for each in kind.versions() for part in (each, each.level1) if part]
+    """What a server may hold of a class: each version, and its form of level 1 if in use."""
+    return [part for each in kind.versions() for part in (each, vars(each).get("level1"))]
 
 
 def _name(kind: ObjectClass, part: int = 0) -> str:
@@ -64,20 +68,13 @@ class RecordedObjects:
         find = self._find if self._find_class else None
         self.settings = replace(settings, service=replace(settings.service, find_class=find))
 
-    def _find(self, name: bytes, fingerprint: int) -> ObjectClass | None:
+    def _find(self, name: bytes, fingerprint: int, **how: bool) -> ObjectClass | None:
         assert self._find_class is not None
-        kind: ObjectClass | None = self._find_class(name, fingerprint)
+        kind: ObjectClass | None = self._find_class(name, fingerprint, **how)
         if kind is not None:
             self._kinds[kind] = None
         self._tape.add(ANSWER, data=encode(kind and _name(kind)))
         return kind
-
-    def query(self, instance: Any, call: bytes) -> bytes:
-        """Run a query."""
-        answer = run_query(instance, call)
-        ended = (instance.steps, instance.has_changed) if answer == OUT_OF_STEPS else None
-        self._tape.add(ANSWER, data=encode(ended))
-        return answer
 
     def by_name(self) -> dict[str, object]:
         """The classes that the server may hold."""
@@ -85,15 +82,8 @@ class RecordedObjects:
             _name(kind, number): part
             for kind in self._kinds
             for number, part in enumerate(_parts(kind))
+            if part is not None
         }
-
-
-def replayed_query(instance: Any, call: bytes, ended: tuple[int, bool] | None) -> bytes:
-    """Run a query again, unless the node had to end it."""
-    if ended is None:
-        return run_query(instance, call)
-    instance.steps, instance.has_changed = ended
-    return OUT_OF_STEPS
 
 
 class Classes(NamedTuple):
@@ -122,7 +112,8 @@ class Given(dict[str, Any]):
             kinds = [kind for find in self._classes.kept if (kind := find(name, fingerprint))]
         for each in (each for kind in kinds for each in kind.versions()):
             if each.fingerprint == fingerprint:
-                return _parts(each)[part]
+                version = each.versions()[part // 2]
+                return version.level1 if part % 2 else version
         raise KeyError(key)
 
     def found_class(self, name: str | None) -> Any:

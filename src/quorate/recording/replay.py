@@ -16,7 +16,7 @@ from quorate.errors import BadInput, QuorateError, RemoteProtocolError, UsageErr
 from quorate.recording import tape
 from quorate.recording.checkpoint import CheckpointLoader
 from quorate.recording.image import ImageError, decode, first_difference
-from quorate.recording.objects import IGNORED, NO_CLASSES, Classes, differing_object
+from quorate.recording.objects import NO_CLASSES, Classes, differing_object, ignored
 from quorate.recording.recorded_server import RecordedServer
 from quorate.recording.ring import Segment, read_blocks, read_segments
 from quorate.recording.tape import Record
@@ -124,7 +124,7 @@ class Player:
             Diverged: one differs.
         """
         node = self._loader.load(checkpoint)
-        path = first_difference(self.server, node, IGNORED) or differing_object(self.server, node)
+        path = first_difference(self.server, node, ignored()) or differing_object(self.server, node)
         if path is not None:
             raise Diverged(f"{path} differs from the node's next checkpoint")
         self.checkpoints += 1

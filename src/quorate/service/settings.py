@@ -63,8 +63,8 @@ class ServiceSettings:
         must prove an identity of one of them before anything else. audit: what is noted for the
         audit log: ``acls``, ``data`` too, or nothing. objects: the replicated classes, from
         ``objects.classes.register``. retired_classes: names of those that the cluster should stop
-        using. skipped_calls: ids of commands that never return. find_class: a class from the code
-        that the node has kept, by name and fingerprint. kept_names: the classes that ``find_class``
+        using. find_class: a class from the code that the node has kept, by name and fingerprint
+        (``Host.find_kept``). kept_names: the classes that ``find_class``
         has some code of. copies_bytes_max: the saved size of the objects that a runner keeps in its
         memory. earlier_environment: what the calls in the log first ran under, if that has changed.
         packing: when znodes change their form in memory. group: the number of this node's group,
@@ -107,7 +107,6 @@ class ServiceSettings:
     audit: str = ""
     objects: tuple[Any, ...] = ()
     retired_classes: tuple[str, ...] = ()
-    skipped_calls: tuple[str, ...] = ()
     find_class: Any = None
     kept_names: tuple[str, ...] = ()
     copies_bytes_max: int = 16 << 20

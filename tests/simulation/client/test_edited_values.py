@@ -29,11 +29,6 @@ class Book:
         return [self.rows[0].sign, self.rows[1].sign, list(self.rows[-1].model_dump())]
     def echo(self, act: Act) -> tuple[str, Act]:
         return act.name, Act.REFUND
-@quorate.behaviour(1)
-@dataclass
-class First:
-    def echo(self, act: Act) -> tuple[str, Act]:
-        return act.name, Act.REFUND
 """
 FILES = {
     "app": APP,
@@ -79,12 +74,10 @@ async def test_stored_classes_follow_their_names_and_models_their_fields(cluster
     assert await asyncio.gather(book.read(), log.read()) == [expected] * 2
 
 
-@pytest.mark.sampled
-@pytest.mark.parametrize("name", ["Book", "First"])
 @with_runner
-async def test_an_old_caller_and_new_code_agree_on_members(cluster, ann, name):
-    """Also with the behaviour of release 7f81bcd."""
-    cls = await switch(cluster, FILES, name)
-    await switch(cluster, edited(FILES, "CHARGE =", "RESERVE = auto(); CHARGE ="), name)
+async def test_an_old_caller_and_new_code_agree_on_members(cluster, ann):
+    """A new member shifts the values of the others, and calls still mean the same names."""
+    cls = await switch(cluster, FILES)
+    await switch(cluster, edited(FILES, "CHARGE =", "RESERVE = auto(); CHARGE ="))
     act = cls.echo.__annotations__["act"]
     assert await ann.object("/book", cls).echo(act.CHARGE) == ("CHARGE", act.REFUND)

@@ -9,8 +9,8 @@ import pytest
 import quorate
 from quorate.client.core import requests
 from quorate.client.core.recipes import calls
-from quorate.objects import codec, wire
-from quorate.objects.host import Host, call_id
+from quorate.objects import codec, shipped, wire
+from quorate.objects.host import Host
 from quorate.protocol import zookeeper_client
 from quorate.tree.objects import parked_calls
 from quorate.tree.objects.audits import hash_of
@@ -374,16 +374,16 @@ def test_a_snapshot_shows_no_call_made_while_it_runs() -> None:
     assert (without_classes.digest(), hash_of(without_classes.state, b"/o")) == (digest, before)
 
 
-def test_only_the_named_call_is_skipped() -> None:
-    """The same command succeeds a moment later."""
-    first, ids = Replicas(Stock), []
-    first.tree.host.observer = lambda path, call, *_: ids.append(call_id(path, call))
-    first.call("put", "apple")
-    again = Replicas(Stock, skipped=tuple(ids))
-    with pytest.raises(quorate.CallFailed, match="skipped"):
-        again.call("put", "apple")
-    again.time_ms += 1
-    assert again.call("put", "apple") == 1
+def test_a_node_is_told_once_before_it_runs_a_command_of_a_users_class() -> None:
+    """Shipped classes always run in the node, and need no advice."""
+    told: list[tuple[str, bool]] = []
+    for cls, call in ((shipped.Counter, ("add", 1)), (Stock, ("put", "apple"))):
+        replicas = Replicas(cls)
+        host = replicas.tree.host
+        host.on_old_calls = lambda name, host=host: told.append((name, bool(host.instances)))
+        for _ in range(2):
+            replicas.call(*call)
+    assert told == [("Stock", False)]
 
 
 def test_before_a_class_is_active_a_call_changes_nothing_at_all() -> None:

@@ -117,18 +117,6 @@ def test_replicas_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> N
     check(range(first, first + 12), [sys.executable] * 3, tmp_path)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("first", range(1000, 2000, 50))
-def test_replicas_on_two_pythons_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> None:
-    """The same holds for 1,000 more classes, when one of the replicas has Python 3.14."""
-    second = ROOT / ".venv" / "second-python"
-    if not (second / ".done").exists():
-        pytest.skip("there is no second Python: make second-python")
-    pythons: list[str | Path] = [sys.executable] * 3
-    pythons[first % 3] = second / "bin" / "python"
-    check(range(first, first + 50), pythons, tmp_path)
-
-
 def _forget_undo(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Meter, "undo", lambda _: None)
 

@@ -89,11 +89,6 @@ class Work:
         if log.isEnabledFor(logging.DEBUG):
             print(len(self.points))
 
-    def stopped(self) -> None:
-        HERE.meter.stop()
-        for _ in range(3):
-            self.shown += 1
-
     def cleans_up(self) -> None:
         try:
             runaways.loop_while()
@@ -191,11 +186,10 @@ def test_work_on_large_values_costs_more(name: str) -> None:
 
 
 def test_nothing_runs_after_the_end() -> None:
-    """Neither a ``finally`` after the last step, nor a loop after ``stop``."""
+    """Not even a ``finally`` runs after the last step."""
     work = Work()
-    for method in (work.cleans_up, work.stopped):
-        assert type(metered(method, steps=FEW_STEPS)[0]) is OutOfSteps
-    assert (work.points, work.shown) == ([], 0)
+    assert type(metered(work.cleans_up, steps=FEW_STEPS)[0]) is OutOfSteps
+    assert work.points == []
 
 
 def test_recursion_ends_alike_at_any_depth() -> None:

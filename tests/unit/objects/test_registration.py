@@ -13,13 +13,14 @@ import pytest
 
 import quorate
 from quorate.errors import SettingsError
+from quorate.migration.level1 import fingerprint
 from quorate.objects import blocking
 from quorate.objects.classes import ObjectClass, analyse, register
 from quorate.objects.context import Random
 from quorate.objects.declare import DROPS
-from quorate.objects.determinism import ADVICE, findings
 from quorate.objects.interface import interface_of
 from quorate.objects.loading import load_classes
+from quorate.objects.side_effects import ADVICE, findings
 from quorate.objects.source import Source
 from support.object_replicas import Replicas
 from support.shop import Awkward, SharedStock, Stock
@@ -34,7 +35,7 @@ from random import random as draw
 from time import time as clock
 import quorate
 SEEN, IDS, LIMIT = [], itertools.count(), 5
-def stamp(): return time.time_ns()
+def nap(): time.sleep(1)
 """
 BOX = """
 @dataclass
@@ -54,7 +55,7 @@ def box(body: str) -> str:
 
 
 def fingerprint_of(cls: type) -> int:
-    return Source(cls, with_conversion=False).fingerprint()
+    return fingerprint.fingerprint_of(Source(cls, with_conversion=False))
 
 
 @pytest.fixture
@@ -75,40 +76,18 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
 
 
 REFUSED = {
-    "quorate.now": ["time.time()", "clock()", "stamp()", "datetime.datetime.now()"],
-    "quorate.random": ["random.choice([1])", "draw()", "uuid.uuid4()", "os.urandom(4)"],
-    "NotYet": ["time.sleep(1)", "threading.Lock()"],
-    "every process": ["hash('a')"],
+    "NotYet": ["time.sleep(1)", "nap()", "from time import sleep as s\ns(1)", "threading.Lock()"],
     "machine of one node": ["open('f')", "Path('f')", "socket.socket()", "os.environ['A']"],
     "in the caller": ["import requests", "from os import getpid as pid\npid()"],
-    "clock": [
-        "from datetime import datetime as d\nd.now()",
-        "time.strftime('%Y')",
-        "time.asctime()",
-    ],
-    "time zone": ["time.localtime(id)"],
-    "differs": ["random.Random()", "random.Random(None)"],
     "hides": ["eval('1')"],
     "outside the object": ["SEEN.append(1)", "global LIMIT", "next(IDS)", "type(self).n = 1"],
     "would not be saved": ["self.other = 1"],
-    "is a set": [
-        "for name in self.names: pass",
-        "self.names.pop()",
-        "return [n for n in self.groups['a']]",
-        "return [list(g) for g in self.groups.values()]",
-        "rest = self.names - {'a'}\nreturn ','.join(rest)",
-        "return min(self.names, key=len)",
-        "return f'{self.names}'",
-        "return [*(self.groups.keys() - ['a'])]",
-    ],
 }
 
 
 @pytest.mark.parametrize(("message", "body"), [(w, b) for w, all_ in REFUSED.items() for b in all_])
-def test_or_4_what_would_differ_between_nodes_is_refused(
-    load: Load, message: str, body: str
-) -> None:
-    """With file, line and remedy (TH-10)."""
+def test_or_4_what_acts_outside_the_object_is_refused(load: Load, message: str, body: str) -> None:
+    """With file, line and remedy."""
     with pytest.raises(quorate.InvalidClass, match=rf"boxes_0.py:(9|20|21): .*{message}"):
         load(box(body))
 
@@ -116,13 +95,26 @@ def test_or_4_what_would_differ_between_nodes_is_refused(
 def test_helpers_in_neighbouring_files_are_read_too(load: Load, tmp_path: Path) -> None:
     """The finding names their file."""
     (tmp_path / "0").mkdir()
-    (tmp_path / "0" / "box_tools.py").write_text("import time\ndef now(): return time.time()\n")
-    with pytest.raises(quorate.InvalidClass, match=r"box_tools\.py:2: time\.time"):
+    (tmp_path / "0" / "box_tools.py").write_text("import time\ndef now(): time.sleep(1)\n")
+    with pytest.raises(quorate.InvalidClass, match=r"box_tools\.py:2: time\.sleep"):
         load("import box_tools" + box("return box_tools.now()"))
     del sys.modules["box_tools"]
 
 
-def test_deterministic_code_is_accepted(load: Load) -> None:
+@pytest.mark.parametrize(
+    "body",
+    [
+        "time.time(), clock(), datetime.datetime.now(), time.localtime(), time.strftime('%Y')",
+        "random.choice([1]), draw(), uuid.uuid4(), os.urandom(4), random.Random()",
+        "hash('a'), builtins.id(self), [*self.names], self.names.pop()",
+    ],
+)
+def test_clocks_random_numbers_and_the_order_of_sets_are_accepted(load: Load, body: str) -> None:
+    """One runner runs a command, and the log has its changes."""
+    assert load("import builtins" + box("return " + body)).findings == []
+
+
+def test_harmless_code_is_accepted(load: Load) -> None:
     """Even where it resembles what is refused."""
     body = """\
 time = id + LIMIT + sys.maxsize
@@ -143,9 +135,7 @@ def found_in(load: Load, text: str) -> list[str]:
 
 HARMLESS = [
     "def run(self):\n    cls = {}\n    cls['a'] = 1",
-    "def run(self, at): return time.strftime('%Y', time.gmtime(at)), time.asctime(time.gmtime(at))",
     "def run(self): return PurePosixPath('/a').parent",
-    "def __hash__(self): return hash(self.n)",
     "def __init__(self): self.log = logging.getLogger('a')\ndef look(self): self.log.info('a')",
     "def __post_init__(self): self.n += 1",
     "def run(self): raise MemoryError from BaseException()",
@@ -153,21 +143,15 @@ HARMLESS = [
     "def run(self): return square(2)",
     "def run(self):\n    @functools.lru_cache(10)\n    def f(n): return n",
     "@staticmethod\n@functools.cache\ndef f(n): return n",
-    "def run(self, seed): return random.Random(seed).random(), sys.float_info.max",
+    "def run(self): return sys.float_info.max",
     "def run(self, file: Path) -> Path: return file",
-    "def run(self, x):\n    match x:\n        case {'id': id}: return id",
+    "def run(self, x):\n    match x:\n        case {'input': input}: return input",
     "def look(self): return self.reverse()\ndef reverse(self): return 1",
-    "def run(self, names: set[str]):\n    names = sorted(names)\n    return list(names)",
-    "tags: list[str]\ndef run(self, other: Tagged): return list(self.tags)",
-    "def __init__(self): self.tags = [Tagged()]\ndef run(self): return list(self.tags)",
-    "tags: list[str]\ndef run(self, other): return Tagged(), list(other.tags)",
 ]
 AROUND = """
 from pathlib import PurePosixPath
 @functools.lru_cache
 def square(n): return n * n
-class Tagged:
-    tags: set[str]
 class Part:
 """
 
@@ -179,23 +163,16 @@ def test_harmless_idioms_have_no_finding(load: Load, members: str) -> None:
     assert found_in(load, AROUND + indent(members, "    ")) == []
 
 
-def test_a_set_is_found_although_another_class_has_a_list_of_its_name(load: Load) -> None:
-    """Its own class knows what it is."""
-    text = "class Other:\n    tags: list[str]\nclass Part:\n    tags: set[str]\n"
-    found = found_in(load, text + "    def run(self): return Other(), list(self.tags)")
-    assert "self.tags is a set" in found[0]
-
-
 @pytest.mark.parametrize(
     ("text", "lines"),
     [
-        ("class Part:\n def a(self):\n  id(1)  #A\n  id(2)", [4]),
-        ("class Part:\n def a(self):\n  f(\n   id(1)\n  )  #A\n  id(2)", [6]),
-        ("class Part:\n def a(self):\n  if id(1):  #A\n   id(2)", [4]),
-        ("class Part:\n def a(self):  #A\n  id(1)\n def b(self):\n  id(2)", [5]),
-        ("class Part:\n @functools.cache\n def a(\n  self,\n ):  #A\n  id(1)", []),
-        ("class Part:\n @staticmethod  #A\n def a():\n  id(1)\n def b(self): id(2)", [5]),
-        ("class Part:  #A\n def a(self):\n  id(1)\n def b(self):\n  id(2)", []),
+        ("class Part:\n def a(self):\n  eval(1)  #A\n  eval(2)", [4]),
+        ("class Part:\n def a(self):\n  f(\n   eval(1)\n  )  #A\n  eval(2)", [6]),
+        ("class Part:\n def a(self):\n  if eval(1):  #A\n   eval(2)", [4]),
+        ("class Part:\n def a(self):  #A\n  eval(1)\n def b(self):\n  eval(2)", [5]),
+        ("class Part:\n @functools.cache\n def a(\n  self,\n ):  #A\n  eval(1)", []),
+        ("class Part:\n @staticmethod  #A\n def a():\n  eval(1)\n def b(self): eval(2)", [5]),
+        ("class Part:  #A\n def a(self):\n  eval(1)\n def b(self):\n  eval(2)", []),
     ],
 )
 def test_a_comment_overrules_findings(load: Load, text: str, lines: list[int]) -> None:
@@ -208,7 +185,7 @@ def test_a_comment_overrules_findings(load: Load, text: str, lines: list[int]) -
 def test_a_refusal_says_how_to_overrule_it(load: Load) -> None:
     """And the comment does not change the fingerprint that a release has stored."""
     with pytest.raises(quorate.InvalidClass, match="# quorate: allow"):
-        load(box("hash(1)"))
+        load(box("eval(1)"))
     plain, allowed = load(box("pass")).cls, load(box("pass  # quorate: allow")).cls
     assert fingerprint_of(plain) == fingerprint_of(allowed)
 
@@ -230,7 +207,7 @@ def test_drops_names_the_fields_that_a_class_has_lost(load: Load) -> None:
         ("late: 'Missing' = None", "'Missing' is not defined"),
         ("size: int = 0.5", "Box.size has a value"),
         ("size: int", "give every field a default"),
-        ("at: float = field(default_factory=time.time)", "clock"),
+        ("pid: int = field(default_factory=os.getpid)", "machine of one node"),
         ("@functools.cache\ndef size(self): pass", "keeps state outside"),
         ("@classmethod\ndef count(cls): cls.n = 1", "outside the object"),
         ("n: int = 0\n@quorate.query\ndef get(self): self.n += 1", "in a query"),

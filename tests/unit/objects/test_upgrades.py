@@ -76,18 +76,27 @@ def test_after_one_switch_every_object_is_converted_once(level: int) -> None:
     assert replicas.outcome(parked, "take") == 0
 
 
-@each_level
-def test_an_object_that_cannot_be_converted_holds_the_switch_back(level: int) -> None:
+def test_an_object_that_cannot_be_converted_holds_the_switch_back() -> None:
     """The leader names it."""
-    replicas = Replicas(StockV2, level=level)
+    replicas = Replicas(StockV2)
     replicas.call("put", "apple")
     replicas.call("put", "poison", path="/p")
     switches = ClassSwitches(1, replicas.tree.state, ())
-    assert switches.proposals([1], 1, level, 0) == []
+    assert switches.proposals([1], 1, 0) == []
     assert "/p cannot be converted: ValueError('poisoned')" in switches.status()[0]["waiting"]
     assert replicas.call("total") == 1
     replicas.send(requests.delete(b"/p", "/p", None))
-    assert switches.proposals([1], 1, level, 9_000) == [upgrade_of(replicas, level)]
+    assert switches.proposals([1], 1, 9_000) == [upgrade_of(replicas, 2)]
+
+
+def test_a_stored_switch_of_level_1_changes_nothing_if_one_conversion_fails() -> None:
+    """The conversions before that one have worked on copies."""
+    replicas = Replicas(StockV2, level=1)
+    replicas.call("put", "apple")
+    replicas.call("put", "poison", path="/p")
+    before = replicas.tree.digest()
+    replicas.both(lambda tree: tree.switch(level_1_switch(StockV2, 1), 1, DATE_MS))
+    assert (replicas.tree.digest(), replicas.call("total")) == (before, 1)
 
 
 def test_an_object_that_was_spoilt_after_its_trial_waits_unchanged_for_a_rollback() -> None:
@@ -116,9 +125,9 @@ def test_the_next_switch_waits_for_the_conversions_of_the_last() -> None:
     replicas.switch(StockV7)
     replicas.tree.host.classes[b"Stock"] = register(Stock)
     switches = ClassSwitches(1, replicas.tree.state, ())
-    assert switches.proposals([1], 1, 2, 0) == []
+    assert switches.proposals([1], 1, 0) == []
     replicas.mark()
-    assert len(switches.proposals([1], 1, 2, 1)) == 1
+    assert len(switches.proposals([1], 1, 1)) == 1
 
 
 def test_a_rollback_is_one_more_switch_and_drops_no_value() -> None:
@@ -156,27 +165,23 @@ def test_many_objects_are_tried_and_converted_in_slices() -> None:
     }
 
 
-def test_objects_leave_level_1_with_their_values_and_their_stat(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """At level 2 only if the class asks: first with the code that it had, then the newer one."""
+def test_objects_leave_level_1_with_their_values_and_their_stat() -> None:
+    """First with the code that the class had, then with the newer one; both have behaviour 1."""
     replicas = Replicas(StockV2, level=1)
     for item in ["x" * 2_000, *"abc"]:
         replicas.call("put", item)
     parked, before = replicas.call("take", "a", 2), replicas.get()
     assert replicas.instance().history.calls
     switches = ClassSwitches(1, replicas.tree.state, ())
-    (unasked,) = ClassSwitches(1, replicas.tree.state, ()).proposals([1], 1, 2, 0)
-    assert (unasked.version, unasked.lineage) == (2, b"")
-    monkeypatch.setattr(register(StockV2), "behaviour", 2)
-    (run,) = switches.proposals([1], 1, 2, 0)
+    (run,) = switches.proposals([1], 1, 0)
     replicas.both(lambda tree: tree.switch(run, 1, DATE_MS))
-    assert switches.proposals([1], 1, 2, 5_000) == []
+    assert switches.proposals([1], 1, 5_000) == []
     replicas.mark()
     assert (replicas.get(), replicas.instance().is_audited, run.version) == (before, True, 1)
     replicas.call("put", "a")
     assert replicas.outcome(parked, "take") == 0
-    assert [run.version for run in switches.proposals([1], 1, 2, 9_000)] == [2]
+    (newer,) = switches.proposals([1], 1, 9_000)
+    assert (run.behaviour, newer.version, newer.behaviour) == (1, 2, 1)
 
 
 @pytest.mark.parametrize(
@@ -207,17 +212,16 @@ def test_a_snapshot_opens_under_other_code_but_no_call_runs_before_the_switch() 
     assert codec.decode(replicas.get().data) == {"left": {"apple": 3}}
     with pytest.raises(ClassMissing, match="never had that code"):
         replicas.instance().command(b"")
-    (run,) = ClassSwitches(1, replicas.tree.state, ()).proposals([1], 1, 2, 0)
+    (run,) = ClassSwitches(1, replicas.tree.state, ()).proposals([1], 1, 0)
     replicas.both(lambda tree: tree.switch(run, 1, DATE_MS))
     assert replicas.call("put", "apple") == 4
 
 
-@each_level
-def test_the_leader_waits_for_a_fresh_offer_of_the_same_code_from_every_member(level: int) -> None:
+def test_the_leader_waits_for_a_fresh_offer_of_the_same_code_from_every_member() -> None:
     """And proposes the switch once."""
-    replicas = Replicas(StockV2, level=level)
+    replicas = Replicas(StockV2)
     switches = ClassSwitches(1, replicas.tree.state, ())
-    proposals = lambda epoch, now_ms: switches.proposals([1, 2], epoch, level, now_ms)
+    proposals = lambda epoch, now_ms: switches.proposals([1, 2], epoch, now_ms)
     for cls in (Stock, StockV9):
         switches.receive(2, offers(cls), 0)
         assert proposals(1, 0) == []
@@ -229,18 +233,10 @@ def test_the_leader_waits_for_a_fresh_offer_of_the_same_code_from_every_member(l
     assert proposals(1, FRESH_MS + 1) == []
     switches.receive(2, offers(StockV2), 9_000)
     assert proposals(0, 9_000) == []
-    assert proposals(1, 9_000) == [upgrade_of(replicas, level)]
+    assert proposals(1, 9_000) == [upgrade_of(replicas, 2)]
     assert proposals(1, 9_600) == []
     with pytest.raises(RemoteProtocolError):
         switches.receive(2, OFFERS + b"x", 0)
-
-
-@pytest.mark.parametrize("cls", [Stock, StockV2])
-def test_at_level_1_a_new_class_starts_at_the_newest_version_that_all_have(cls: type) -> None:
-    """No conversion is needed for that."""
-    switches = ClassSwitches(1, tree_with(StockV2).state, ())
-    switches.receive(2, offers(cls), 0)
-    assert switches.proposals([1, 2], 1, 1, 0) == [level_1_switch(cls)]
 
 
 @each_level
@@ -249,13 +245,13 @@ def test_a_class_without_objects_can_be_retired(level: int) -> None:
     replicas = Replicas(Stock, level=level)
     replicas.call("put", "apple")
     switches = ClassSwitches(1, replicas.tree.state, ("Stock",))
-    assert switches.proposals([1], 1, level, 0) == []
+    assert switches.proposals([1], 1, 0) == []
     assert "/o still exists" in switches.status()[0]["waiting"]
     replicas.send(requests.delete(b"/o", "/o", None))
     switches.receive(2, offers(Stock, "Stock"), 9_000)
-    (run,) = switches.proposals([1, 2], 1, level, 9_000)
+    (run,) = switches.proposals([1, 2], 1, 9_000)
     replicas.both(lambda tree: tree.switch(run, 1, DATE_MS))
-    assert switches.proposals([1], 1, level, 20_000) == []
+    assert switches.proposals([1], 1, 20_000) == []
     bare = Tree()
     bare.restore(replicas.tree.snapshot())
     bare.bind_classes()

@@ -46,7 +46,6 @@ def command(
     backup: Path | None,
     until: Until,
     objects: str,
-    skip_calls: str,
     as_json: bool,
 ) -> None:
     """List who changed PATH or anything below it, from a node's archive and log.
@@ -62,7 +61,7 @@ def command(
     if not is_valid_path(top):
         raise UsageError(f"{path!r} is not the path of a znode, such as /config")
     with reading(directory) as progress:
-        past = Past(directory, backup, objects, skip_calls, progress)
+        past = Past(directory, backup, objects, progress)
         past.check_backup(until)
         search = _Search(past, Findings(top), until)
     found = search.findings.finish()
@@ -84,7 +83,7 @@ def command(
             print_table(_HEADINGS, map(_cells, rows), right=("count", "--until"))
             if omitted:
                 click.echo(f"{omitted:,} earlier rows are left out; pass --until or a longer path.")
-            _advise(past, found, objects, skip_calls, has_gaps=bool(search.gaps))
+            _advise(past, found, objects, has_gaps=bool(search.gaps))
         else:
             click.echo(f"None of them changed {printable(path)} or anything below it.")
     raise SystemExit(1 if search.gaps else 0)
@@ -172,7 +171,7 @@ def _cells(row: dict[str, Any]) -> list[str]:
     return [str(cell or "-") for cell in (*what, *who, row["until"])]
 
 
-def _advise(past: Past, found: list[Series], objects: str, skipped: str, *, has_gaps: bool) -> None:
+def _advise(past: Past, found: list[Series], objects: str, *, has_gaps: bool) -> None:
     harmful = [each for each in found if each.kind in HARMFUL]
     if not harmful:
         return
@@ -183,7 +182,6 @@ def _advise(past: Past, found: list[Series], objects: str, skipped: str, *, has_
     index = str(until) if mistake else "N"
     words += ["--log", str(past.directory), "--until", index, "--to", "before.q"]
     words += ["--objects", objects] if objects else []
-    words += ["--skip-calls", skipped] if skipped else []
     if mistake is None:
         click.echo(
             "If a row may include routine work, search for one lost znode to get the exact entry."

@@ -16,8 +16,8 @@ from quorate.cli.replay.page import PageObserver, first_shown_us
 from quorate.cli.replay.text import Trace, date, describe_failure
 from quorate.compiling import sources
 from quorate.errors import UsageError
+from quorate.migration.released_classes import find_for_offered
 from quorate.node.objects.kept_code import KeptClasses
-from quorate.node.objects.released import find_for_offered
 from quorate.node.settings.units import parse_duration_ms
 from quorate.objects.loading import load_classes
 from quorate.printable import printable

@@ -16,9 +16,10 @@ from quorate.cli.common.progress import Progress
 from quorate.cli.snapshot import bundle
 from quorate.consensus.entry import ANY_INDEX, Entry
 from quorate.errors import CorruptData, StorageError, UsageError
+from quorate.events import OLD_CALLS
 from quorate.node.objects.environment import Environment
 from quorate.node.objects.kept_code import KeptClasses
-from quorate.node.settings.object_settings import parse_classes, parse_skipped_calls
+from quorate.node.settings.object_settings import parse_classes
 from quorate.objects.host import Host
 from quorate.recording.rewind import BEGINNING, Base, Rewind, Until, base_of, commit_in
 from quorate.replication.old_levels import LEVEL_WITH_RUNNERS
@@ -66,10 +67,7 @@ def describe_until(until: Until) -> str:
 
 
 def class_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The settings of a node that decide how calls in its log are applied."""
-    function = click.option(
-        "--skip-calls", default="", metavar="ID,...", help="The calls that the nodes have skipped."
-    )(function)
+    """The setting of a node that decides how calls in its log are applied."""
     return click.option(
         "--objects",
         default="",
@@ -97,16 +95,14 @@ class Past:
     """
 
     def __init__(
-        self, directory: Path, backup: Path | None, objects: str, skipped: str, progress: Progress
+        self, directory: Path, backup: Path | None, objects: str, progress: Progress
     ) -> None:
         self.directory = directory = _of_node(directory)
         self._progress = progress
-        with naming("--skip-calls"):
-            calls = parse_skipped_calls(skipped)
         with naming("--objects"):
             classes = parse_classes(objects)
         kept = KeptClasses(directory, is_program=False)
-        self.make_host = partial(Host, classes, calls, kept.find)
+        self.make_host = partial(Host, classes, kept.find)
         disk = ReadOnlyDisk(directory, may_be_used=True)
         identity = load_identity(disk)
         if identity is None:
@@ -181,6 +177,8 @@ class Past:
     def run(self, rewind: Rewind, until: Until) -> Iterator[None]:
         """``Rewind.run``, with progress and with warnings about objects."""
         first, last = rewind.index, min(rewind.reach, until.last)
+        host = rewind.tree.host
+        host.on_old_calls = lambda name: self._progress.say(OLD_CALLS.message.format(name=name))
         has_run_calls, state = False, rewind.tree.state
         for _ in rewind.run(until):
             has_run_calls |= bool(state.objects) and state.level < LEVEL_WITH_RUNNERS
@@ -190,7 +188,7 @@ class Past:
         code = CodeFolder(self.directory)
         if has_run_calls and (earlier := Environment(code, is_new=False).earlier):
             self.warn(f"objects may differ from the cluster's, which ran their calls on {earlier}")
-        for path in rewind.tree.host.doubts:
+        for path in host.doubts:
             self.warn(f"the object {path.decode()} may differ from the cluster's")
 
     def warn(self, text: str) -> None:

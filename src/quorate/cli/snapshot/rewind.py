@@ -49,7 +49,6 @@ def command(
     until: Until,
     target: Path,
     objects: str,
-    skip_calls: str,
     as_json: bool,
 ) -> None:
     """Apply a node's log to an older BACKUP, and save the result as a new backup.
@@ -64,7 +63,7 @@ def command(
     if Path(os.path.realpath(target)).is_relative_to(os.path.realpath(directory)):
         raise UsageError(f"{target} is in {directory}, which is only read; name a file elsewhere")
     with reading(directory) as progress:
-        past = Past(directory, backup, objects, skip_calls, progress)
+        past = Past(directory, backup, objects, progress)
         past.check_backup(until)
         base = past.backup or [each for each in past.own_bases() if each.precedes(until)][-1]
         rewind = _rewind(past, base, until)

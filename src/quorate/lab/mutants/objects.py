@@ -17,14 +17,12 @@ from quorate.client.recipes.objects import ObjectLink
 from quorate.errors import OutcomeUnknown
 from quorate.lab.mutants.mutant import Group
 from quorate.lab.mutants.once import forget_answer
-from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.instance import Instance
-from quorate.objects.level1.classes import Level1Class
 from quorate.objects.metering import Meter
 from quorate.objects.runner.edits import ChangeMeter
 from quorate.objects.stored import StoredInstance
 from quorate.objects.values.layout import Layout
-from quorate.objects.wire import PARKED, WITHDRAWN, pack_call, unpack_call
+from quorate.objects.wire import PARKED, WITHDRAWN
 from quorate.objects.work import COMMAND
 from quorate.service.objects.class_switches import ClassSwitches
 from quorate.service.objects.runner_lane import Lane
@@ -62,20 +60,6 @@ def keeps_changes_of_a_waiting_command(original: Any, self: Instance, *given: An
 @GROUP.mutant(Layout, "apply", _DOCS)
 def undoes_earlier_commands_too(*_: Any) -> None:
     """A rebuild applies the changes since the base."""
-
-
-@GROUP.mutant(Level1Class, "replay", _DOCS)
-def replays_calls_at_another_time(original: Any, self: Level1Class, it: Any, call: bytes) -> None:
-    """Below feature level 3, a replayed call sees the time of its log entry."""
-    asked, time_ms, date_ms, seed = unpack_call(call)
-    original(self, it, pack_call(asked, time_ms + 1, date_ms, seed))
-
-
-@GROUP.mutant(Level1Class, "replay", _DOCS)
-def replays_calls_with_another_seed(original: Any, self: Level1Class, it: Any, call: bytes) -> None:
-    """Below feature level 3, a replayed call draws the same random numbers."""
-    asked, time_ms, date_ms, seed = unpack_call(call)
-    original(self, it, pack_call(asked, time_ms, date_ms, seed + 1))
 
 
 @GROUP.mutant(once, "find_answer", "dissertation §6.3")
@@ -138,12 +122,6 @@ def blames_the_first_call_of_a_work(
     first = next((at for at, it in enumerate(flight.items) if it[0] == COMMAND), event.item)
     key = event.key if first == event.item else flight.items[first][2]
     original(self, flight, event._replace(item=first, key=key), answers)
-
-
-@GROUP.mutant(ClassSwitches, "_behaviour", "documentation: compatibility")
-def changes_the_behaviour_unasked(*_: Any) -> int:
-    """A class keeps the behaviour of its release until its code asks for another."""
-    return LATEST_BEHAVIOUR
 
 
 # ---- snapshots -----------------------------------------------------------------------------------

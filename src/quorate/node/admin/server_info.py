@@ -21,7 +21,6 @@ from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.process_usage import count_descriptors
 from quorate.node.clock import Clock
 from quorate.node.settings.node_settings import NodeSettings
-from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.protocol.four_letter import Figure, ServerInfo
 from quorate.service.read_only_mode import READ_ONLY_MODE
 
@@ -123,10 +122,6 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
         state["quorate.notes"] = "\t".join(" ".join(note.split()) for note in notes)
     if waiting := [each["name"] for each in status["objects"] if each["waiting"]]:
         state["quorate.classes.waiting"] = ",".join(waiting)
-    if first := [
-        each["name"] for each in status["objects"] if each["behaviour"] == FIRST_BEHAVIOUR
-    ]:
-        state["quorate.classes.behaviour_1"] = ",".join(first)
     if status["objects_frozen"]:
         state["quorate.objects.frozen"] = str(len(status["objects_frozen"]))
     return state

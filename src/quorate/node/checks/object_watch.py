@@ -1,60 +1,38 @@
-"""Logs what replicated classes do wrong. It has its own thread, since a call may never return."""
+"""Logs the events of replicated classes, which the pure server only queues."""
 
-import sys
 import threading
-from time import monotonic
-from types import FrameType
+from functools import cache
+from time import sleep
 from typing import Final
 
 from quorate import events
-from quorate.objects.host import Host, Running, call_id
-from quorate.objects.wire import method_of
+from quorate.objects.host import Host
 
 CHECK_SECONDS: Final = 0.25
-LATE_SECONDS: Final = 1
 WAITING_SECONDS: Final = 3
-
-_SHIPPED: Final = ("quorate.objects.shipped.", "quorate.objects.blocking")
-_OUTERMOST: Final = "quorate.node.process"
-_NOT_USERS: Final = sys.stdlib_module_names | {"quorate"}
+_WRITE_SECONDS: Final = 0.05
 
 
-def way_out(running: Running) -> str:
-    """What the operator does if this never returns."""
-    what, _, path, call = running
-    if what == "command":
-        return f"kill all nodes and start each with --skip-calls {call_id(path, call)}"
-    if what == "upgrade":
-        return "kill all nodes and start each with an upgrade method that returns"
-    return "kill this node and start it again"
-
-
-def users_frame(frame: FrameType | None) -> FrameType | None:
-    """The innermost frame of the running call that is neither quorate's nor Python's."""
-    while frame is not None and (module := str(frame.f_globals.get("__name__"))) != _OUTERMOST:
-        if module.startswith(_SHIPPED) or module.partition(".")[0] not in _NOT_USERS:
-            return frame
-        frame = frame.f_back
-    return None
+@cache  # a start replays the log twice
+def log_old_calls(name: str) -> None:
+    """Give the advice for a call that never returns, before this thread may run one."""
+    events.OLD_CALLS.log(name=name)
+    sleep(_WRITE_SECONDS)  # a call that hangs in C keeps the thread that writes the log waiting
 
 
 class ObjectWatch:
-    """Watches the calls on the thread that starts it."""
+    """Has its own thread, so that it costs the node's turns nothing."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="quorate-objects", daemon=True)
-        self._watched = 0
-        self._running: object = None
-        self._since = 0.0
-        self._late_seconds = LATE_SECONDS
         self._waiting: dict[tuple[bytes, str], int] = {}
 
     def start(self) -> None:
         """Start the thread, if the node has classes."""
         if self._host.has_code:
-            self._watched = threading.get_ident()
+            self._host.on_old_calls = log_old_calls
             self._thread.start()
 
     def stop(self) -> None:
@@ -70,25 +48,7 @@ class ObjectWatch:
             while self._host.reports:
                 event, fields = self._host.reports.popleft()
                 events.EVENTS[event].log(**fields)
-            self._check_call()
             self._check_classes()
-
-    def _check_call(self) -> None:
-        running = self._host.running
-        if running is None or running is not self._running:
-            self._running, self._since, self._late_seconds = running, monotonic(), LATE_SECONDS
-        elif monotonic() - self._since >= self._late_seconds:
-            _, name, path, call = running
-            frame = sys._current_frames()[self._watched]  # noqa: SLF001 - documented
-            frame = users_frame(frame) or frame
-            events.CALL_LATE.log(
-                method=f"{name.decode()}.{method_of(call)}",
-                path=path.decode(),
-                seconds=self._late_seconds,
-                place=f"{frame.f_code.co_filename}:{frame.f_lineno}",
-                remedy=way_out(running),
-            )
-            self._late_seconds *= 4
 
     def _check_classes(self) -> None:
         """Log each reason once, when it has lasted longer than a normal start."""

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Final
 
 from quorate import events
 from quorate.errors import ClassMissing, DiskFailed
+from quorate.late_imports import late_import
 from quorate.node.objects.environment import Environment
 from quorate.node.objects.versions import Version, Versions
-from quorate.objects.own_files import OwnFile
+from quorate.objects.own_files import OwnFile, is_shipped
 from quorate.storage.code_folder import CodeFolder
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ class KeptClasses:
         self._imported: dict[str, ObjectClass] = {}
         self._released: set[ObjectClass] = set()
 
-    def find(self, name: bytes, fingerprint: int) -> ObjectClass | None:
+    def find(self, name: bytes, fingerprint: int, is_level_1: bool = False) -> ObjectClass | None:
         """The kept class with this name and fingerprint, or the newest one that upgrades it.
 
         Failing that, a kept class is tried with the shipped classes of earlier releases. The
@@ -54,17 +55,22 @@ class KeptClasses:
             if fingerprint in version.fingerprints:
                 try:
                     if file not in self._imported:
-                        self._imported[file] = kind = self._import(file, version)
-                        self._note_use(kind, file, self._folder.path / file)
+                        self._use(file, self._import(file, version))
                     return self._imported[file]
                 except ClassMissing as error:  # another text may upgrade the same version
                     failure = failure or error
         for file, version in self._importable(name):
-            if found := self._import_released(file, version, fingerprint):
+            found = self._import_level_1(file, version, fingerprint) if is_level_1 else None
+            if found := found or self._import_released(file, version, fingerprint):
                 return found
         if failure is not None:
             raise failure
         return None
+
+    def _use(self, file: str, kind: ObjectClass) -> None:
+        if file not in self._imported:
+            self._imported[file] = kind
+            self._note_use(kind, file, self._folder.path / file)
 
     def _importable(self, name: bytes) -> Iterator[tuple[str, Version]]:
         for file, kept_name in self._versions.listed().items():
@@ -72,8 +78,23 @@ class KeptClasses:
             if version and "<" not in version.qualname:
                 yield file, version
 
+    def _import_level_1(self, file: str, version: Version, fingerprint: int) -> ObjectClass | None:
+        """A version's file need not list its fingerprints of feature level 1."""
+        with late_import():
+            from quorate.migration.level1.classes import fingerprints_of  # noqa: PLC0415 - old data
+
+        with suppress(ClassMissing):
+            kind = self._imported.get(file) or self._import(file, version)
+            if fingerprint in fingerprints_of(kind):
+                self._use(file, kind)
+                return kind
+        return None
+
     def _import_released(self, file: str, version: Version, fingerprint: int) -> ObjectClass | None:
-        from quorate.node.objects import released  # noqa: PLC0415 - only after an edit
+        if not any(is_shipped(module) for module, *_ in version.modules):
+            return None
+        with late_import():
+            from quorate.migration import released_classes as released  # noqa: PLC0415 - old data
 
         origin = released.Origin(
             version.qualname,

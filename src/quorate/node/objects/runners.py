@@ -64,7 +64,7 @@ class Keeper:
 
     def _make(self, now_ms: Callable[[], float], announce: Callable[[int, int], None]) -> Runner:
         kept = KeptClasses(self._data, is_program=self.is_program)
-        return Runner(Host(self._classes, (), kept.find), now_ms, announce)
+        return Runner(Host(self._classes, kept.find), now_ms, announce)
 
     def start(self) -> socket.socket:
         """Fork it; raises ``OSError``."""

@@ -357,7 +357,6 @@ class NodeSettings:
     groups_secret_file: GroupsSecret | None
     objects: tuple[Any, ...]  # from objects.classes.register
     retired_classes: tuple[str, ...]
-    skipped_calls: tuple[str, ...]
     tls: TlsSettings
 
     @property

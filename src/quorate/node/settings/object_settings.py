@@ -2,7 +2,6 @@
 
 import os
 import re
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -42,17 +41,12 @@ def check_retired(names: tuple[str, ...], classes: tuple[ObjectClass, ...]) -> N
             raise SettingsError(f"--retire-objects names {name}, which is not in --objects")
 
 
-def _parse_list(pattern: str, what: str, text: str) -> tuple[str, ...]:
+def _parse_names(text: str) -> tuple[str, ...]:
     items = tuple(item for item in map(str.strip, text.split(",")) if item not in ("", "none"))
     for item in items:
-        if not re.fullmatch(pattern, item):
-            raise SettingsError(f"{item!r} is not {what}")
+        if not re.fullmatch(r"\w+", item):
+            raise SettingsError(f"{item!r} is not the name of a class")
     return items
-
-
-def parse_skipped_calls(text: str) -> tuple[str, ...]:
-    """The ids in a list."""
-    return _parse_list("[0-9a-f]{12}", "the id of a call; copy it from the log of a node", text)
 
 
 OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
@@ -65,19 +59,10 @@ OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
     ),
     Setting(
         "retire_objects",
-        partial(_parse_list, r"\w+", "the name of a class"),
+        _parse_names,
         "none",
         "CLASS,...",
         "Classes of --objects that the cluster should stop using once their objects are deleted.",
         "retired_classes",
-    ),
-    Setting(
-        "skip_calls",
-        parse_skipped_calls,
-        "none",
-        "ID,...",
-        "Commands from below feature level 3 that never return, as the log names them; the same on "
-        "every node.",
-        "skipped_calls",
     ),
 )

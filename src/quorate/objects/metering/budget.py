@@ -67,13 +67,9 @@ class Budget:
         self.left, self.is_spent = -1, True
         raise OutOfSteps
 
-    def stop(self) -> None:
-        """Make the next step fail; for a signal handler, which may then raise ``OutOfSteps``."""
-        self.left, self.is_spent, self.is_opaque = -1, True, True
-
     def overflow(self) -> NoReturn:
         """Treat a stack overflow as an exhausted budget, since its depth differs between nodes."""
-        self.stop()
+        self.left, self.is_spent, self.is_opaque = -1, True, True
         raise OutOfSteps
 
     def enter_handler(self) -> None:

@@ -12,13 +12,10 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.objects import work as w
-from quorate.objects.active import ActiveClass
-from quorate.objects.declare import FIRST_BEHAVIOUR
+from quorate.objects.active import ActiveClass, load_instance
 from quorate.objects.host import Host
 from quorate.objects.imported import imported
 from quorate.objects.instance import Instance
-from quorate.objects.level1.instance import Level1Instance
-from quorate.objects.runner.first import FirstObject
 from quorate.objects.runner.live import SMALL_BYTES, LiveObject
 from quorate.objects.running import History, Unusable
 from quorate.objects.shipped_leases import above_floor, withheld_answer
@@ -30,6 +27,7 @@ from quorate.objects.wire import (
     PARKED,
     RESULT,
     ended,
+    failed,
     out_of_steps,
     pack_call,
     unconvertible,
@@ -43,13 +41,20 @@ _RETRY_MS_MAX: Final = 1 << 50
 
 
 class _Open:
-    """An object whose commands are being run; ``failure`` says why they cannot be."""
+    """An object whose commands are being run.
+
+    Attributes:
+        failure: the answer to new commands if it cannot be converted.
+        refusal: the answer to all commands, also parked ones, if its class may not run them.
+    """
 
     def __init__(self, path: bytes, active: ActiveClass, opening: w.Opening) -> None:
         self.path, self.active, self.opening = path, active, opening
         self.waiting = [opening.kinds[index] for index in opening.waiting]
         self.effects: list[w.Effect] = []
         self.failure = b""
+        reason = _why_refused(active, is_query=False)
+        self.refusal = failed(reason) if reason else b""
 
 
 class Runner:
@@ -89,8 +94,6 @@ class Runner:
         active.shape, active.since, active.lineage, active.behaviour = row[3:]
         active.is_in_runner = True
         self._host.bind(active)
-        if active.behaviour == FIRST_BEHAVIOUR:
-            assert active.code().level1 is not None
         self._classes[row] = active
         return active
 
@@ -225,10 +228,10 @@ class Runner:
     def _try(self, it: _Open, key: int, asked: bytes, steps_used: int) -> tuple[bytes, int]:
         """Run a command, and add its effect; return the answer and its steps."""
         verdict, call, copies = self._begin(key), self._next_call(asked), self._copies[False]
-        old, answer = copies.get(it.path), ended(verdict) if verdict else b""
+        old, answer = copies.get(it.path), ended(verdict) if verdict else it.refusal
         try:
-            live = None if verdict else old
-            if not verdict and (old is None or self._work.moment.floor):
+            live = None if answer else old
+            if not answer and (old is None or self._work.moment.floor):
                 live = self._target(it, old, call)
         except Exception:  # it worked at registration, but may depend on the time or the seed
             live = None
@@ -272,11 +275,13 @@ class Runner:
         try:
             if verdict:
                 raise Unusable(f"decoding the data {verdict}")
+            if reason := _why_refused(active, is_query=False):
+                raise Unusable(reason)
             if self._sets_bytes > w.SETS_BYTES_MAX:
                 raise Unusable("the objects that one transaction sets may have 16 MiB in all")
             if data.startswith(IMPORT):
                 return imported(active, path, data, call, self._work.moment.zxid).base()
-            return _in_behaviour(active, lambda kind: kind.of_data(active, path, data, call)).base()
+            return Instance.of_data(active, path, data, call).base()
         except Exception as error:
             self._host.report("call_failed", active, path, call, error=str(error)[:500])
             return b""
@@ -289,6 +294,8 @@ class Runner:
         return True
 
     def _ask(self, path: bytes, number: int, call: bytes, is_present: bool) -> bytes:
+        if reason := _why_refused(self._active[number], is_query=True):
+            return failed(reason)
         live = self._copies[True].get(path)
         if live is None:
             try:
@@ -335,33 +342,30 @@ def _sendable(value: object) -> object:
 
 
 def _loaded(active: ActiveClass, path: bytes, state: w.Carried) -> Any:
-    if not state.shape:
-        old = Level1Instance.load(state.base, path, {active.name: active})
+    if not state.shape:  # a record of feature level 1
+        old = load_instance(state.base, path, {active.name: active})
         old.bind()
         return old
     history = History(None, state.base, state.changes, state.shape, state.version)
-    live = _live_type(active)(active, path, history)
+    live = LiveObject(active, path, history)
     live.clock_offset_ms = state.clock_offset_ms
     return live
 
 
-def _live_type(active: ActiveClass) -> type[LiveObject]:
-    return FirstObject if active.behaviour == FIRST_BEHAVIOUR else LiveObject
-
-
 def _live(it: Instance) -> LiveObject:
     """A live object that has not run a call yet, with the state of ``it``."""
-    live = _live_type(it.active)(it.active, it.path, it.history._replace(base=it.base(), calls=[]))
+    live = LiveObject(it.active, it.path, it.history._replace(base=it.base(), calls=[]))
     live.clock_offset_ms = it.clock_offset_ms
     return live
 
 
-def _in_behaviour(active: ActiveClass, make: Callable[[Any], Any]) -> Instance:
-    """Make an object as the release does whose behaviour the class has."""
-    is_first = active.behaviour == FIRST_BEHAVIOUR
-    made: Instance = make(Level1Instance).converted(active) if is_first else make(Instance)
-    return made
-
-
 def _new(active: ActiveClass, path: bytes, call: bytes) -> LiveObject:
-    return _live(_in_behaviour(active, lambda kind: kind.new(active, path, call)))
+    return _live(Instance.new(active, path, call))
+
+
+def _why_refused(active: ActiveClass, *, is_query: bool) -> str:
+    """Why a class of behaviour 1 may not run such a call; else empty."""
+    verdict = active.verdict()
+    if verdict is not None and (verdict.refuses_queries if is_query else verdict.refuses_changes):
+        return verdict.words
+    return ""

@@ -221,7 +221,7 @@ class AuditingTree(Tree):
 
 def make_tree(watches: Watches, settings: ServiceSettings) -> Tree:
     """The tree of a node; without an audit log it pays nothing for one."""
-    host = Host(settings.objects, settings.skipped_calls, settings.find_class)
+    host = Host(settings.objects, settings.find_class)
     needs_read = settings.exists_needs_read
     if not settings.audit:
         return Tree(watches, exists_needs_read=needs_read, host=host, packing=settings.packing)

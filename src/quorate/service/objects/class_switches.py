@@ -4,16 +4,15 @@ A node with classes sends its *offers* to all members twice a second:
 
     notice   ~3 | offers           offer   ~name's hash | ~version | ~fingerprint | ~conversion
 
-All numbers have 64 bits and are negative, so other releases ignore them (``timekeeper.py``).
-Version 0 asks to retire the class, ``NEWEST`` and ``RUNNING`` are for feature level 2, and the
-others for level 1. This is soft state: stale offers can only stop a node that lacks the code, never
-make it apply an entry differently.
+All numbers have 64 bits and are negative, which tells them from other notices (``timekeeper.py``).
+The version is ``NEWEST``, ``RUNNING``, or 0 to retire the class; the conversion is 0. This is soft
+state: stale offers can only stop a node that lacks the code, never make it apply an entry
+differently.
 
 Invariants:
     * a switch is proposed only after every member with data has offered the same code, and after
       that code has converted every object here, so that a faulty conversion stays out of the log
-    * a class changes its behaviour only if its code asks for that. One that has run at level 1
-      stays there until level 3, where the table of classes can record its behaviour
+    * a class keeps the number of its behaviour until its code declares another
 """
 
 from struct import Struct
@@ -24,10 +23,8 @@ from quorate.objects.active import ActiveClass
 from quorate.objects.declare import FIRST_BEHAVIOUR, LATEST_BEHAVIOUR
 from quorate.objects.running import Unusable
 from quorate.objects.wire import pack_call
-from quorate.replication.old_levels import LEVEL_WITH_AUDITS, LEVEL_WITH_RUNNERS
 from quorate.tree.objects import classes
 from quorate.tree.objects.classes import Switch
-from quorate.tree.objects.znodes import UPGRADE
 from quorate.tree.state import State
 from quorate.tree.store.znode import hash_record
 
@@ -41,7 +38,7 @@ TRIAL_STEPS: Final = 100_000
 NEWEST: Final = 1 << 40
 """Offers the code that the node was given."""
 RUNNING: Final = NEWEST + 1
-"""Offers to go on at level 2 with the code that the class runs at level 1."""
+"""Offers to leave feature level 1 with the code that the class runs there."""
 
 OFFERS: Final = (~3).to_bytes(8, signed=True)
 _OFFER: Final = Struct(">qqqq")
@@ -104,14 +101,14 @@ class Trial:
             znode = state.objects.get(path)
             steps += 2
             if znode is not None and znode.instance.name == self.run.name:
-                state.host.running = ("upgrade", self.run.name, path, UPGRADE)
+                state.host.is_calling = True
                 try:
                     new = znode.instance.converted(self.new)
                 except Unusable as error:
                     self.reason = _unconvertible(path, str(error))
                     return False
                 finally:
-                    state.host.running = None
+                    state.host.is_calling = False
                 steps += 500 + new.creation_steps
             self._paths.pop()
         return not self._paths
@@ -139,10 +136,11 @@ class ClassSwitches:
         self._state = state
         self._retired = tuple([name.encode() for name in retired])
         self._heard: dict[int, tuple[int, _Offers]] = {}
-        self._offer_due_ms = self._check_due_ms = self._epoch = self._level = 0
+        self._offer_due_ms = self._check_due_ms = self._epoch = 0
         self._retry_ms: dict[bytes, int] = {}
         self._trials: dict[bytes, Trial] = {}
         self._held_back: dict[bytes, str] = {}
+        self._warned: dict[bytes, int] = {}  # the fingerprint of each class with behaviour 1
 
     # ---- offers --------------------------------------------------------------------------------
 
@@ -153,12 +151,8 @@ class ClassSwitches:
                 offers[_key(name, 0)] = (0, 0)
                 continue
             offers[_key(name, NEWEST)] = (kind.fingerprint, 0)
-            if self._level < LEVEL_WITH_RUNNERS:
-                for old in [each.level1 for each in kind.versions()]:
-                    if old is not None:
-                        offers[_key(name, old.version)] = (old.fingerprint, old.conversion)
         for name, active in self._state.classes.items():
-            if not active.lineage and self._may_have(self._behaviour(name, active.kind)):
+            if not active.lineage:
                 offers[_key(name, RUNNING)] = (active.kind.fingerprint, 0)
         return offers
 
@@ -189,17 +183,12 @@ class ClassSwitches:
 
     def lacking(self, run: Switch, members: list[int], now_ms: int) -> list[int]:
         """The members that have not recently offered this code."""
-        if run.lineage:
-            key, conversion = _key(run.name, RUNNING if run.previous == run.version else NEWEST), 0
-        else:
-            key, conversion = _key(run.name, run.version), run.conversion
+        version = run.version and (RUNNING if run.previous == run.version else NEWEST)
+        key = _key(run.name, version)
         having = [
             node
             for node, (at_ms, offers) in self._heard.items()
-            if now_ms - at_ms <= FRESH_MS
-            and key in offers
-            and offers[key][0] == run.fingerprint
-            and conversion in (0, offers[key][1])
+            if now_ms - at_ms <= FRESH_MS and offers.get(key) == (run.fingerprint, 0)
         ]
         return [node for node in members if node != self._node_id and node not in having]
 
@@ -216,20 +205,33 @@ class ClassSwitches:
 
     # ---- proposals -----------------------------------------------------------------------------
 
-    def proposals(self, members: list[int], epoch: int, level: int, now_ms: int) -> list[Switch]:
+    def proposals(self, members: list[int], epoch: int, now_ms: int) -> list[Switch]:
         """The runs to submit now; ``epoch`` is 0 unless this node may propose."""
-        is_new = (epoch, level) != (self._epoch, self._level)
-        if is_new:
-            self._epoch, self._level = epoch, level
+        if epoch != self._epoch:
+            self._epoch = epoch
             self._trials, self._retry_ms, self._held_back = {}, {}, {}
         elif now_ms < self._check_due_ms:
             return []
         self._check_due_ms = now_ms + OFFER_EVERY_MS
         names = dict.fromkeys([*self._state.host.classes, *self._state.classes])
+        self._warn_of_behaviours()
         return [run for name in names for run in self._switches(name, members, now_ms)]
 
+    def _warn_of_behaviours(self) -> None:
+        """Report once each code that has behaviour 1, unless this node offers the remedy."""
+        host = self._state.host
+        for name, active in self._state.classes.items():
+            offered = host.classes.get(name)
+            is_mended = offered is not None and offered.behaviour == LATEST_BEHAVIOUR
+            if not is_mended and self._warned.get(name) != active.fingerprint:
+                verdict = active.verdict()
+                if verdict is not None:
+                    self._warned[name] = active.fingerprint
+                    fields: dict[str, object] = {"name": name.decode(), "advice": verdict.words}
+                    host.reports.append(("class_behaviour", fields))
+
     def _kind(self, name: bytes) -> Any:
-        """The code that a class should run at level 2; None if it does."""
+        """The code that a class should run next; None if it does."""
         active, kind = self._state.classes.get(name), self._state.host.classes.get(name)
         if active is not None and not active.lineage:
             return active.kind
@@ -237,94 +239,60 @@ class ClassSwitches:
 
     def _behaviour(self, name: bytes, kind: Any) -> int:
         """The behaviour that a class should have with this code."""
-        active, offered = self._state.classes.get(name), self._state.host.classes.get(name)
+        active = self._state.classes.get(name)
         asked: int = LATEST_BEHAVIOUR if kind.is_shipped else kind.behaviour
-        if active is None or active.lineage:
-            return asked or (LATEST_BEHAVIOUR if active is None else active.behaviour)
-        if self._level < LEVEL_WITH_RUNNERS and offered is not None:  # the next code must follow it
-            asked = asked or offered.behaviour
-        return asked or FIRST_BEHAVIOUR
-
-    def _may_have(self, behaviour: int) -> bool:
-        return behaviour == LATEST_BEHAVIOUR or self._level >= LEVEL_WITH_RUNNERS
+        if asked or active is None:
+            return asked or LATEST_BEHAVIOUR
+        return active.behaviour if active.lineage else FIRST_BEHAVIOUR
 
     def trials_for_runner(self) -> list[Trial]:
         """Those that wait for a runner."""
         return [trial for trial in self._trials.values() if trial.is_wanted]
 
-    def _candidates(self, name: bytes) -> list[Switch]:
-        """What this node could switch a class to, best first."""
+    def _candidate(self, name: bytes) -> Switch | None:
+        """What this node could switch a class to."""
         state, epoch = self._state, self._epoch
         active = classes.active_version(state, name)
         if name in self._retired:
-            return [Switch(epoch, active, 0, 0, 0, name)] if active else []
-        if self._level >= LEVEL_WITH_AUDITS:
-            kind, trial = self._kind(name), self._trials.get(name)
-            if kind is None:
-                return []
-            if self._may_have(behaviour := self._behaviour(name, kind)):
-                if trial is not None and trial.run[1:4:2] == (active, kind.fingerprint):
-                    return [trial.run]
-                return [classes.switch_to(state, kind, epoch, behaviour)]
-            if active and state.classes[name].lineage:
-                return []
-        offered = state.host.classes.get(name)
-        return [
-            Switch(epoch, active, old.version, old.fingerprint, active and old.conversion, name)
-            for old in [each.level1 for each in (offered.versions() if offered else [])]
-            if old is not None and (not active or (old.previous and old.previous.version == active))
-        ]
+            return Switch(epoch, active, 0, 0, 0, name) if active else None
+        kind, trial = self._kind(name), self._trials.get(name)
+        if kind is None:
+            return None
+        if trial is not None and trial.run[1:4:2] == (active, kind.fingerprint):
+            return trial.run
+        return classes.switch_to(state, kind, epoch, self._behaviour(name, kind))
 
     def _switches(self, name: bytes, members: list[int], now_ms: int) -> list[Switch]:
         host = self._state.host
         host.waiting_for[name] = ""
-        candidates = self._candidates(name)
-        if not candidates:
+        run = self._candidate(name)
+        if run is None:
             self._trials.pop(name, None)
             self._held_back.pop(name, None)
-            if 0 < self._level < LEVEL_WITH_RUNNERS and self._needs_later_level(name):
-                host.waiting_for[name] = (
-                    "this code waits until all members run this release, at feature level 3"
-                )
-        for run in candidates:
-            change = f"version {run.version}" if run.version else "retiring"
-            if lacking := self.lacking(run, members, now_ms):
-                nodes = ", ".join([f"node {node}" for node in lacking])
-                why = "down, or started with other classes, code or values of constants"
-                if (active := self._state.classes.get(name)) is not None and active.kind is None:
-                    why += f". Meanwhile this node serves no client: {active.why_missing()}"
-                host.waiting_for[name] = f"{change} waits for {nodes}: {why}"
-                self._trials.pop(name, None)
-                continue
-            if not self._epoch:
-                host.waiting_for[name] = f"{change} waits for the leader; see its log"
-                break
-            if now_ms >= self._retry_ms.get(name, 0) and self._passes(run, now_ms):
-                self._retry_ms[name] = now_ms + RETRY_MS
-                host.waiting_for[name] = ""
-                return [run]
-            reason = self._held_back.get(name)
-            host.waiting_for[name] = f"{change} is held back: {reason}" if reason else ""
-            break
+            return []
+        change = f"version {run.version}" if run.version else "retiring"
+        if lacking := self.lacking(run, members, now_ms):
+            nodes = ", ".join([f"node {node}" for node in lacking])
+            why = "down, or started with other classes, code or values of constants"
+            if (active := self._state.classes.get(name)) is not None and active.kind is None:
+                why += f". Meanwhile this node serves no client: {active.why_missing()}"
+            host.waiting_for[name] = f"{change} waits for {nodes}: {why}"
+            self._trials.pop(name, None)
+        elif not self._epoch:
+            host.waiting_for[name] = f"{change} waits for the leader; see its log"
+        elif now_ms >= self._retry_ms.get(name, 0) and self._passes(run, now_ms):
+            self._retry_ms[name] = now_ms + RETRY_MS
+            return [run]
+        elif reason := self._held_back.get(name):
+            host.waiting_for[name] = f"{change} is held back: {reason}"
         return []
-
-    def _needs_later_level(self, name: bytes) -> bool:
-        kind, active = self._state.host.classes.get(name), self._state.classes.get(name)
-        return name not in self._retired and (active is None or kind not in (None, active.kind))
 
     def _passes(self, run: Switch, now_ms: int) -> bool:
         """Go on with the trial of a switch; return whether it is over and has succeeded."""
         state, name = self._state, run.name
-        if not run.lineage:
-            converted = classes.convert_all(state, run, state.host.date_ms)
-            reason = converted if isinstance(converted, str) else ""
+        if not run.version:
+            reason = classes.why_not_retired(state, name)
             is_done = not reason
-        elif run.behaviour == FIRST_BEHAVIOUR and self._kind(name).level1 is None:
-            is_done = False
-            reason = (
-                "the class has the behaviour of release 7f81bcd, which cannot run this code; ask "
-                "for the present one with @quorate.behaviour(2) (docs/operations/compatibility.md)"
-            )
         else:
             self._check_due_ms = 0
             if self._is_converting(name):  # the next code may lack the conversion that is due
@@ -346,13 +314,6 @@ class ClassSwitches:
         host = self._state.host
         return active is not None and can_convert and bool(host.outdated or host.unconverted)
 
-    def _present_behaviour(self, name: bytes, kind: Any) -> int:
-        active = self._state.classes.get(name)
-        if active is not None and active.lineage:
-            return active.behaviour
-        is_at_level_1 = active is not None and not kind.is_shipped
-        return FIRST_BEHAVIOUR if is_at_level_1 else self._behaviour(name, kind)
-
     def status(self) -> list[dict[str, Any]]:
         """Each class of this node: the cluster's version, its own, and what holds a switch back."""
         state = self._state
@@ -362,7 +323,6 @@ class ClassSwitches:
                 "version": classes.active_version(state, name),
                 "versions_here": sorted([each.version for each in kind.versions()]),
                 "runs_given_code": name in state.classes and state.classes[name].kind is kind,
-                "behaviour": self._present_behaviour(name, kind),
                 "waiting": state.host.waiting_for.get(name, ""),
             }
             for name, kind in state.host.classes.items()

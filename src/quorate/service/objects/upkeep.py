@@ -5,7 +5,7 @@ Exists only on nodes that have classes.
 
 from typing import Final
 
-from quorate.replication.old_levels import LEVEL_WITH_OBJECTS
+from quorate.replication.log_state import LEVEL_MIN
 from quorate.replication.replica import Replica
 from quorate.service.batch import Run, Wake
 from quorate.service.objects.auditor import DOUBTS, HASHES, OVERDUE, VOTES, Auditor
@@ -42,7 +42,7 @@ class ObjectUpkeep:
         self._state, self._schedule = state, schedule
         self._serve_at_ms: int | None = None
         self._foreign_index = self._called_index = self._saved_index = 0
-        self._is_snapshot_asked = False
+        self._is_snapshot_asked = self._has_left_old_calls = False
         self._named: dict[bytes, None] = {}
 
     def doubt_replay(self, index: int, time_ms: int) -> None:
@@ -83,12 +83,12 @@ class ObjectUpkeep:
             if self._serve_at_ms is None:
                 self._serve_at_ms = now_ms + STARTING_MS
             self.is_starting = now_ms < self._serve_at_ms
-        may_propose = replica.leadership.established and level >= LEVEL_WITH_OBJECTS
+        may_propose = replica.leadership.established and level >= LEVEL_MIN
         epoch = replica.leadership.epoch if may_propose and not is_disk_full else 0
         configuration = replica.engine.configuration()
         members = [node for node in configuration.members if node not in configuration.witnesses]
         runs: list[Run] = []
-        runs += self.switches.proposals(members, epoch, level, now_ms)
+        runs += self.switches.proposals(members, epoch, now_ms)
         self._schedule.trials = self.switches.trials_for_runner()
         self._schedule.tick(now_ms)
         if state.is_audited:
@@ -161,6 +161,9 @@ class ObjectUpkeep:
         if host.replay_bytes:
             replica.weigh(host.replay_bytes)
             host.replay_bytes, self._called_index = 0, index
+        is_past_old_calls = host.has_run_old_calls and replica.log_state.level >= LEVEL_MIN
+        if is_past_old_calls and not self._has_left_old_calls and not host.doubts:
+            self._has_left_old_calls = host.wants_snapshot = True
         if host.wants_snapshot:
             host.wants_snapshot = False
             replica.ask_for_snapshot(keep_from=index + 1)

@@ -1,8 +1,8 @@
 """Commands and queries of replicated objects; the frames are described in ``objects/wire.py``.
 
 A command that returns counts as a setData, and the first one as a create. Shipped classes run here.
-From level 3 users' classes do not: a command takes its effect from the log (``effects.py``), and a
-query is passed on (``queries.py``).
+A command of a user's class takes its effect from the log (``effects.py``), and its query is passed
+on (``queries.py``). Only entries from below level 3 make a node run users' classes too.
 """
 
 from struct import error as struct_error
@@ -372,7 +372,7 @@ def _run_query(
     instance = _new(active, path, call) if znode is None else znode.instance
     if znode is not None and instance.is_outdated:
         try:
-            instance = current(state, path, znode)
+            instance = current(state, znode)
         except Unusable as error:
             return unconvertible(str(error))
     answer = host.query(instance, path, call)

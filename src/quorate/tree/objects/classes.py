@@ -4,19 +4,17 @@ What a call does depends on this table, and never on the code that a node is off
 
 Invariants:
     * every object's class is in ``State.classes``
-    * at feature level 2 a switch converts nothing: an object is converted by its next command or
-      audit, and is read as if it had been
-    * at level 3 a runner converts the objects of users' classes, before any call
-    * at level 1 a switch converts all objects of the class, or changes nothing
+    * a switch converts nothing, and an object is read as if it had been converted. A runner does
+      that before any call; for a class that runs in the node, the next command or audit does
+    * a stored switch of level 1 converts all objects of the class, or changes nothing
 """
 
 from typing import Any, NamedTuple
 
-from quorate.errors import InvariantBroken
+from quorate.late_imports import late_import
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.wire import pack_call
-from quorate.replication.old_levels import LEVEL_WITH_RUNNERS
 from quorate.tree.objects import parked_calls, znodes
 from quorate.tree.state import State
 from quorate.tree.watching.watch_events import EventSink
@@ -31,7 +29,7 @@ class Switch(NamedTuple):
         version: 0 retires the class.
         conversion: the shape of the new state; at level 1 the fingerprint of the conversion.
         lineage: for conversions; empty at level 1.
-        behaviour: see ``ActiveClass``; ``FIRST_BEHAVIOUR`` needs level 3.
+        behaviour: see ``ActiveClass``.
     """
 
     epoch: int
@@ -50,11 +48,11 @@ def active_version(state: State, name: bytes) -> int:
 
 
 def switch_to(state: State, kind: Any, epoch: int, behaviour: int = LATEST_BEHAVIOUR) -> Switch:
-    """The level 2 switch to an ``ObjectClass``. Leaving level 1 keeps code and version."""
+    """The switch to an ``ObjectClass``. Leaving level 1 keeps code and version."""
     name = kind.name.encode()
     active = state.classes.get(name) or ActiveClass(name)
     version = max(active.version + bool(active.lineage), kind.version)
-    layout = kind.layout if state.level >= LEVEL_WITH_RUNNERS else kind.node_layout
+    layout = kind.layout
     lineage = layout.follow(active.lineage, None if active.kind is None else active.kind.layout)
     code = (kind.fingerprint, layout.shape)
     return Switch(epoch, active.version, version, code[0], code[1], name, lineage, behaviour)
@@ -86,8 +84,10 @@ def switch(state: State, watches: EventSink, run: Switch, epoch: int, date_ms: i
         return
     host = state.host
     host.wants_snapshot |= run.previous != 0
-    converted = {} if run.lineage else convert_all(state, run, date_ms)
-    if isinstance(converted, str):
+    if not run.version and why_not_retired(state, run.name):
+        return
+    converted = _convert_at_level_1(state, run, date_ms) if run.version and not run.lineage else {}
+    if converted is None:
         return
     state.zxid += 1
     if run.version:
@@ -110,31 +110,22 @@ def switch(state: State, watches: EventSink, run: Switch, epoch: int, date_ms: i
         host.reports.append(("class_switched", fields))
 
 
-def convert_all(state: State, run: Switch, date_ms: int) -> dict[bytes, Any] | str:
-    """At level 1: the converted objects by path, or why one cannot be converted. Changes nothing.
+def why_not_retired(state: State, name: bytes) -> str:
+    """Why a class cannot be retired; empty if it can."""
+    paths = _instances_of(state, name)
+    return f"{min(paths).decode()} still exists; delete it" if paths else ""
 
-    Raises:
-        ClassMissing: this node lacks the code.
-    """
-    host = state.host
-    paths = [path for path, znode in state.objects.items() if znode.instance.name == run.name]
-    if not run.version:
-        return f"{min(paths).decode()} still exists; delete it" if paths else {}
-    kind = host.level1(run.name, run.version, run.fingerprint, run.conversion)
-    converted: dict[bytes, Any] = {}
-    for path in sorted(paths):
-        seed = (state.zxid << 32 | len(converted)) & (2**64 - 1)
-        call = pack_call(b"upgrade ", state.time_ms, date_ms, seed)
-        host.running = ("upgrade", run.name, path, call)
-        try:
-            converted[path] = state.objects[path].instance.upgraded(kind, call)
-        except MemoryError, InvariantBroken:
-            raise
-        except Exception as error:
-            return f"{path.decode()} cannot be converted: {error!r}"[:500]
-        finally:
-            host.running = None
-    return converted
+
+def _instances_of(state: State, name: bytes) -> dict[bytes, Any]:
+    return {path: it.instance for path, it in state.objects.items() if it.instance.name == name}
+
+
+def _convert_at_level_1(state: State, run: Switch, date_ms: int) -> dict[bytes, Any] | None:
+    with late_import():
+        from quorate.migration.level1.switches import convert_all, find_class  # noqa: PLC0415
+
+    kind = find_class(state.host, run.name, run.version, run.fingerprint, run.conversion)
+    return convert_all(kind, _instances_of(state, run.name), state.zxid, state.time_ms, date_ms)
 
 
 def bind(state: State) -> None:

@@ -1,7 +1,6 @@
 """The tables of replicated objects in snapshots and in the digest.
 
-    level 1   for each class: version u32 | fingerprint i64 | name size u16 | name
-    level 2   rows: kind u8 | three i64 | key size u32 | value size u32 | key | value
+    rows: kind u8 | three i64 | key size u32 | value size u32 | key | value
 
     row       key             numbers                      value
     CLASS     its name        version, fingerprint, shape  head of the switch, lineage
@@ -12,18 +11,19 @@
     UNSEALED  a path          zxid
 
 Only classes are part of the digest. The last two are not replicated, but stay with the copy.
+Classes of feature level 1 have a table of their own (``migration/level1/table.py``).
 """
 
 from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
+from quorate.late_imports import late_import
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.objects.wire import CALL_HEAD
 from quorate.tree.state import Frozen, State
 
-_LEVEL_1: Final = Struct(">IqH")
 _ROW: Final = Struct(">BqqqII")
 _CLASS: Final = 1
 _FROZEN: Final = 2
@@ -44,7 +44,12 @@ def _sorted_classes(state: State) -> list[ActiveClass]:
 def encode_level_1(state: State) -> bytes:
     """The classes that run at feature level 1."""
     old = [each for each in _sorted_classes(state) if not each.lineage]
-    return b"".join([_LEVEL_1.pack(c.version, c.fingerprint, len(c.name)) + c.name for c in old])
+    if not old:
+        return b""
+    with late_import():
+        from quorate.migration.level1.table import encode_table  # noqa: PLC0415 - old data
+
+    return encode_table(old)
 
 
 def encode_classes(state: State) -> bytes:
@@ -68,13 +73,11 @@ def encode_level_2(state: State) -> bytes:
 
 def read_level_1(state: State, data: bytes) -> None:
     """Inverse of ``encode_level_1``; raises ``struct.error``."""
-    at = 0
-    while at < len(data):
-        version, fingerprint, size = _LEVEL_1.unpack_from(data, at)
-        at += _LEVEL_1.size + size
-        state.classes[data[at - size : at]] = ActiveClass(
-            data[at - size : at], version, fingerprint
-        )
+    with late_import():
+        from quorate.migration.level1.table import read_table  # noqa: PLC0415 - old data
+
+    for active in read_table(data):
+        state.classes[active.name] = active
 
 
 def read_level_2(state: State, data: bytes) -> None:

@@ -97,6 +97,8 @@ def run(
 ) -> bytes:
     size_max = size_limit(state, path, call)
     host = state.host
+    if state.has_users_classes and not znode.instance.active.code().is_shipped:
+        host.note_old_call(znode.instance.name)
     answer = withheld_answer(znode.instance, call) if state.withholds else b""
     answer = answer or host.command(znode.instance, path, call, size_max, steps_used)
     if host.observer is not None:
@@ -158,7 +160,7 @@ def bring_up_to_date(
     Raises:
         Unusable: nothing happened.
     """
-    new = current(state, path, znode)
+    new = current(state, znode)
     take_conversion(state, watches, path, znode, new, zxid, date_ms)
     state.host.replay_bytes += new.counted
     if state.time_ms <= state.host.foreign_until_ms:
@@ -203,12 +205,12 @@ def cross_gap(state: State, path: bytes, znode: ObjectZnode, zxid: int, call: by
         recount(state, path, znode, new.history.base)
 
 
-def current(state: State, path: bytes, znode: ObjectZnode) -> Any:
-    state.host.running = ("upgrade", znode.instance.name, path, UPGRADE)
+def current(state: State, znode: ObjectZnode) -> Any:
+    state.host.is_calling = True
     try:
         return znode.instance.current()
     finally:
-        state.host.running = None
+        state.host.is_calling = False
 
 
 def thaw(state: State) -> None:

@@ -1,6 +1,5 @@
 """Experiments on state machine replication: equal commands in equal order give equal states."""
 
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -15,7 +14,7 @@ from quorate.lab.simulation.properties import Violation
 from quorate.lab.simulation.run import Run
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.workloads.cells import Cells, CellsWorkload
-from quorate.objects import InvalidClass, Refused, command, now
+from quorate.objects import Refused, command
 from quorate.objects.active import running
 from quorate.objects.classes import register
 from quorate.objects.instance import Instance
@@ -26,28 +25,6 @@ from quorate.storage.store import Store
 
 _HOUR_MS = 3_600_000
 _SNAPSHOT_AT = 3
-
-
-@dataclass
-class LocalStamp:
-    """Reads the clock of whichever machine applies the command. It is never run."""
-
-    at: float = 0.0
-
-    @command
-    def touch(self) -> None:
-        self.at = time.time()
-
-
-@dataclass
-class LoggedStamp:
-    """Reads the time from the log entry."""
-
-    at: float = 0.0
-
-    @command
-    def touch(self) -> None:
-        self.at = now()
 
 
 class _StampedCells(Cells):
@@ -82,14 +59,6 @@ class _StampedWorkload(CellsWorkload):
         return self.state_machines[-1]
 
 
-def _registration(cls: type) -> Cell:
-    try:
-        register(cls)
-    except InvalidClass:
-        return Cell("refused", "bad")
-    return Cell("accepted", "good")
-
-
 def _run_stamped(*, reads_clock: bool) -> list[Cell]:
     """The hour that each node stores while node 3's clock is wrong, and how the run ends."""
     workload = _StampedWorkload(reads_clock=reads_clock)
@@ -112,10 +81,6 @@ def _run_stamped(*, reads_clock: bool) -> list[Cell]:
 
 
 def _determinism(_: Progress) -> Result:
-    checked = [
-        [Cell("self.at = time.time()"), _registration(LocalStamp)],
-        [Cell("self.at = quorate.now()"), _registration(LoggedStamp)],
-    ]
     runs = [
         [Cell("the node's clock"), *_run_stamped(reads_clock=True)],
         [Cell("the log entry"), *_run_stamped(reads_clock=False)],
@@ -124,18 +89,16 @@ def _determinism(_: Progress) -> Result:
         "Replicas stay equal only if a command depends on nothing but the state and the log. "
         "Here a command stores the time, and the clock of node 3 is an hour ahead.",
         [
-            Table("Before it runs: the source is checked", ("command", "class"), checked),
             Table(
-                "Without that check: the nodes compare digests",
+                "The nodes compare digests",
                 ("hour taken from", "node 1", "node 2", "node 3", "digests"),
                 runs,
             ),
         ],
         confirm(
-            [row[-1].text for row in (*checked, *runs)]
-            == ["refused", "accepted", "differ: node 3 stops", "equal"],
-            "Either check alone catches the command that reads a clock. The time in the log entry "
-            "is the same on every node, so a command may use that.",
+            [row[-1].text for row in runs] == ["differ: node 3 stops", "equal"],
+            "The digests catch the command that reads a clock. The time in the log entry is the "
+            "same on every node, so a command may use that.",
         ),
     )
 

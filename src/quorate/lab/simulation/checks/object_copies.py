@@ -9,10 +9,9 @@ from collections import defaultdict
 from copy import copy
 from typing import Any
 
-from quorate.lab.simulation.checks.objects import DOCS, NAME, ObjectChecker
+from quorate.lab.simulation.checks.objects import DOCS, ObjectChecker
 from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.scenario import NODES_MAX
-from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.objects.host import Host
 from quorate.objects.wire import RESTING
 from quorate.objects.work import Outcome, decode
@@ -134,7 +133,6 @@ class CopyChecker:
                     *(self._at(at)[1] for at in range(began, index))
                 )
                 self.upgrades_wait_until_they_can_succeed(tree.state, run, sealed)
-                self.classes_keep_their_behaviour(node, tree.state, run)
 
     @safety("Schneider 1990")
     def replicas_have_equal_objects(self, node: int, found: object, right: object) -> str | None:
@@ -146,36 +144,19 @@ class CopyChecker:
         """Whatever a class does, no object needs a repair or an operator."""
         return f"{paths[0].decode()} is frozen" if paths else None
 
-    @safety("documentation: compatibility")
-    def classes_keep_their_behaviour(self, node: int, state: State, run: Switch) -> str | None:
-        """A class changes its behaviour only with code that asks for the new one."""
-        active = state.classes.get(NAME)
-        if active is None or not run.lineage:
-            return None
-        before = active.behaviour if active.lineage else FIRST_BEHAVIOUR
-        kinds = self._kind(run.fingerprint).versions()
-        asked = next(kind.behaviour for kind in kinds if kind.fingerprint == run.fingerprint)
-        if run.behaviour == (asked or before):
-            return None
-        return f"node {node} switches from behaviour {before} to {run.behaviour}"
-
     @safety(DOCS)
     def upgrades_wait_until_they_can_succeed(
         self, state: State, run: Switch, sealed: set[bytes]
     ) -> str | None:
         """A switch needs the code on all members, a trial that passes, and the last sweep ended."""
         versions = self._kind(run.fingerprint).versions()
-        kind = next(k for k in versions if run.fingerprint in (k.fingerprint, k.level1.fingerprint))
-        active = state.classes.get(NAME)
-        if active is not None and kind is active.kind:  # from level 1 to level 2
-            return None
+        kind = next(each for each in versions if each.fingerprint == run.fingerprint)
         having = [self.offered[each.cls] for each in self._kinds if kind in each.versions()]
         if lacking := self.stayers.difference(*having):
             return f"nodes {sorted(lacking)} never had {kind.cls.__name__}"
         for path, znode in state.objects.items():
             instance = znode.instance
-            version = instance.history.version or instance.history.kind.version
-            if path in sealed and version < kind.version:
+            if path in sealed and instance.history.version < kind.version:
                 return f"{path.decode()} cannot be converted"
             if instance.is_outdated and path not in self.objects.unusable:
                 return f"{path.decode()} still awaits the last conversion"

@@ -15,12 +15,11 @@ from quorate.client.core.recipes.calls import ParkedCall
 from quorate.errors import NotYet, Refused
 from quorate.lab.simulation.properties import safety
 from quorate.objects.context import HERE
-from quorate.objects.declare import FIRST_BEHAVIOUR, version_of
+from quorate.objects.declare import version_of
 from quorate.objects.interface import interface_of
 from quorate.objects.running import Copy
 from quorate.objects.wire import CALL_HEAD, INACTIVE, OUT_OF_STEPS, PARKED, WITHDRAWN, pack_call
 from quorate.protocol.zookeeper import Permission
-from quorate.replication.old_levels import LEVEL_WITH_ORDER
 from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS, Stock, StockV1
 from quorate.tree.state import State
 from quorate.tree.store.znode import data_of
@@ -41,12 +40,10 @@ class Made(NamedTuple):
 
     Attributes:
         number: rises in the order in which writes are made.
-        is_ordered: the cluster had the feature level at which no later write may overtake it.
         done: the client's writes that were executed, each with its place in the log.
     """
 
     number: int
-    is_ordered: bool
     done: list[tuple[float, Made]]
 
 
@@ -194,7 +191,7 @@ class ObjectChecker:
     def make_write(self, done: list[tuple[float, Made]]) -> Made:
         """Number a write that a client makes now; ``done`` is that client's."""
         self._made += 1
-        return Made(self._made, self._state.level >= LEVEL_WITH_ORDER, done)
+        return Made(self._made, done)
 
     # ---- the reference -------------------------------------------------------------------------
 
@@ -272,11 +269,6 @@ class ObjectChecker:
         self.objects_behave_like_plain_ones("the tree has", sorted(objects), sorted(self.plain))
         for path, it in self.plain.items():
             instance = objects[path].instance
-            is_first = not instance.is_audited or instance.active.behaviour == FIRST_BEHAVIOUR
-            if is_first and not (instance.is_audited and instance.is_outdated):
-                # That behaviour separates shared references at every base.
-                living = self._living(instance)
-                it.alias = it.tally if living.alias is living.tally else list(living.alias)
             if not instance.is_outdated:
                 found = _seen(self._living(instance))
                 self.objects_behave_like_plain_ones(f"{path.decode()} is", found, _seen(it))
@@ -295,7 +287,7 @@ class ObjectChecker:
         for other_place, other in made.done:
             first, second = (made, other) if made.number < other.number else (other, made)
             is_swapped = place > other_place if first is made else place < other_place
-            if is_swapped and first.is_ordered:
+            if is_swapped:
                 return f"write {second.number} has overtaken write {first.number} of its client"
         made.done.append((place, made))
         return None
@@ -309,7 +301,7 @@ class ObjectChecker:
     def calls_run_only_with_their_rights(self, call: Call) -> str | None:
         """A command, parked or not, runs only while the ACL of its object lets its caller write."""
         znode = self._state.objects.get(call.path)
-        if znode is None or not znode.instance.is_audited:
+        if znode is None:
             return None
         return None if znode.acl.permits(int(Permission.WRITE), ()) else f"{call} is forbidden"
 

@@ -66,7 +66,7 @@ class Runners:
 
         wait_us = LINK_US if lane in self._runners else START_US
         if lane not in self._runners:
-            host = Host(self._host.classes.values(), (), self._host.find_kept)
+            host = Host(self._host.classes.values(), self._host.find_kept)
             self.on_start(host)
             self._runners[lane] = Runner(host, lambda: CONDUCT.spent_us / 1_000, self._announce)
         runner, self._limit_us = self._runners[lane], 1_000 * CPU_MS_MAX[lane]

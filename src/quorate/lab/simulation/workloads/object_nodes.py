@@ -1,14 +1,12 @@
-"""The nodes of the ``objects`` workload: their release, their code, and the faults of that code.
+"""The nodes of the ``objects`` workload: their code, and the faults of that code.
 
 A node keeps every text of the class that it has been started with, as a data directory does.
 """
 
 from collections import Counter, defaultdict
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from quorate.errors import ReleaseTooOld
 from quorate.lab.simulation.checks.object_copies import CopyChecker
 from quorate.lab.simulation.checks.objects import NAME, Call
 from quorate.lab.simulation.faults.draft import MS
@@ -17,11 +15,7 @@ from quorate.lab.simulation.model.runners import CONDUCT
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.objects.classes import register
-from quorate.objects.host import Host as ClassHost
-from quorate.objects.host import Running, run_query
 from quorate.objects.wire import CALL_HEAD
-from quorate.replication.log_state import LEVEL_MAX
-from quorate.replication.old_levels import LEVEL_WITH_OBJECTS
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run
 from quorate.service.server import CoordinationServer, ServerSettings
@@ -44,8 +38,6 @@ class ObjectNodes:
         self._kinds = [register(text, is_checked=False) for text in TEXTS]
         self.checker = CopyChecker(stage.scenario.nodes, self._kinds)
         self.texts = dict.fromkeys(self._cluster.hosts, 0)
-        is_old = any(step.words[0] == "renew" for step in stage.scenario.steps)
-        self._old = set(range(1, stage.scenario.nodes + 1) if is_old else ())
         self._kept: dict[int, set[int]] = defaultdict(set)
         self._effects: dict[tuple[int, int], list[int | str | None]] = {}  # by node and tag
         self._checkers.application.on_first = self.checker.on_first
@@ -58,8 +50,7 @@ class ObjectNodes:
         kept.add(self._kinds.index(kind))
         kinds = [self._kinds[text] for text in sorted(kept)]
         host.on_class_missing = partial(self._on_class_missing, kinds)
-        level = LEVEL_WITH_OBJECTS if is_own and node in self._old else LEVEL_MAX
-        settings = server_settings(
+        return server_settings(
             self._scenario.settings,
             objects=(kind,),
             kept_names=(NAME.decode(),),
@@ -67,7 +58,6 @@ class ObjectNodes:
                 (each for each in kinds if number in each.fingerprints()), None
             ),
         )
-        return replace(settings, replica=replace(settings.replica, level_max=level))
 
     def watch(self, host: Host, server: CoordinationServer) -> None:
         """Show the checker what a new server does, and give its runners their faults."""
@@ -117,19 +107,21 @@ class ObjectNodes:
         if effect in ("hang", "crash"):
             self.checker.objects.harmful.add(call.number)
 
-    def _hook_into(self, node: int, host: ClassHost) -> None:
-        def run_command(running: Running, command: Any, *arguments: Any) -> bytes:
-            self._take_effect(node, running[3])
+    def _hook_into(self, node: int, host: Any) -> None:
+        run_command, run_query = host.command, host.query
+
+        def command(instance: Any, path: bytes, call: bytes, *limits: int) -> bytes:
+            self._take_effect(node, call)
             try:
-                return bytes(command(*arguments))
+                return bytes(run_command(instance, path, call, *limits))
             finally:
                 EFFECTS.clear()
 
-        def query(instance: Any, call: bytes) -> bytes:
+        def query(instance: Any, path: bytes, call: bytes) -> bytes:
             self._take_effect(node, call)
-            return run_query(instance, call)
+            return bytes(run_query(instance, path, call))
 
-        host.label, host.run_query = run_command, query
+        host.command, host.query = command, query
 
     def _take_effect(self, node: int, call: bytes) -> None:
         method, body = self._kinds[0].method_of(call)
@@ -148,33 +140,27 @@ class ObjectNodes:
     # ---- the operator --------------------------------------------------------------------------
 
     def install(self, node: int, down_us: int, text: int | None) -> None:
-        """Install a text of the class, or with None this release; restart the node if it runs."""
+        """Install a text of the class, or with None keep it; restart the node if it runs."""
         if node not in self.texts:
             return
-        if text is None:
-            self._old.discard(node)
-        else:
+        if text is not None:
             self.texts[node] = text
         if self._cluster.hosts[node].alive:
             self._cluster.kill(node)
             self._world.after(down_us, partial(self._cluster.restart, node))
 
     def finish(self) -> None:
-        """End the faults of the class; give all nodes this release, and the newest text of one."""
+        """End the faults of the class; give all nodes the newest text that one has."""
         self._effects.clear()
         newest = max(self.texts.values())
         for node, text in self.texts.items():
-            if text != newest or node in self._old:
-                self._old.discard(node)
+            if text != newest:
                 self.install(node, 0, newest)
 
     def _on_class_missing(self, kinds: list[Any], host: Host, error: Exception) -> None:
-        """Copy the code that the other nodes have kept, or install this release."""
+        """Copy the code that the other nodes have kept."""
         had = {version.cls for kind in kinds for version in kind.versions()}
         is_excused = any(nodes and text not in had for text, nodes in self.checker.offered.items())
-        if isinstance(error, ReleaseTooOld):  # the level has risen while it was no member
-            is_excused = host.node_id not in self.checker.stayers
-            self._old.discard(host.node_id)
         self._checkers.conduct.nodes_stop_only_for_a_fault(host.node_id, str(error), is_excused)
         self._counts["lacked_code"] += 1
         self._kept[host.node_id].update(*self._kept.values())

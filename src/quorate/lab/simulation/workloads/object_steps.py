@@ -32,7 +32,7 @@ USAGE: Final = {
     **dict.fromkeys(("shaky", "first"), "PATH ITEM COUNT NODES EFFECT WHEN"),
     "gaze": "PATH NODES HARM",
     **dict.fromkeys(FAULTS, "TIME"),
-    **dict.fromkeys((*INSTALLS, "renew"), "NODE TIME"),
+    **dict.fromkeys((*INSTALLS, "renew"), "NODE TIME"),  # saved scenarios may have renew
 }
 _NUMBERS: Final = ("COUNT", "MILLISECONDS", "BYTES", "NODE")
 STEPS: Final = Syntax(
@@ -82,8 +82,6 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
             add(place * duration_us // (4 * len(nodes)), f"{verb} {node} {rng.draw(100)}ms")
 
     roll(rng.pick(("upgrade", "upgrade", "edit")), 1)
-    if rng.chance(0.3):
-        roll("renew", rng.draw(4))
     for quarter in (2, 3):
         if rng.chance(0.4):
             roll(rng.pick(INSTALLS), quarter)

@@ -38,7 +38,6 @@ from quorate.lab.simulation.workloads.programs import ProgramWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.objects import codec
-from quorate.objects.declare import LATEST_BEHAVIOUR
 from quorate.protocol.zookeeper import Permission
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.workloads.object_classes import TEXTS, SoldOut, Stock
@@ -50,10 +49,6 @@ IMPATIENT: Final = 3
 TIMED: Final = ("take", "grab", "hold", "look")
 PATIENCE_MS: Final = 200
 FORBIDDING_ACL: Final = (AclEntry(Permission.READ | Permission.ADMIN, "world", "anyone"),)
-NEED_RUNNERS: Final = ("shaky", "first", "split", "gaze")
-"""Below feature level 3 these would hang or stop the nodes."""
-NEED_BUDGET: Final = ("spin", "stare")
-"""Without one they would hang the simulator."""
 OPEN_CALLS_MAX: Final = 50
 
 
@@ -137,18 +132,8 @@ class ObjectsWorkload(ProgramWorkload):
                 await self._note(process, path)
         elif verb == "nest":
             await self._call(process, self._new_call("put", f"{path}/in/it", ["x", 1]))
-        elif not self._can_bear(verb, arguments):
-            return
         elif len(self._open) < OPEN_CALLS_MAX or verb == "put":
             await self._call(process, self._new_call(verb, path, arguments))
-
-    def _can_bear(self, verb: str, arguments: list[Any]) -> bool:
-        state = self._copies.reference.state
-        active = state.classes.get(b"Stock")
-        has_runner = active is not None and state.has_runner(active)
-        if verb in NEED_BUDGET or "spin" in arguments:
-            return has_runner and active is not None and active.behaviour == LATEST_BEHAVIOUR
-        return has_runner or verb not in NEED_RUNNERS
 
     async def _write(self, process: ClientProcess, verb: str, path: str) -> None:
         if verb == "set":
@@ -305,7 +290,7 @@ class ObjectsWorkload(ProgramWorkload):
         state, text = self._copies.reference.state, TEXTS[max(self._nodes.texts.values())]
         if checker.text is text:
             is_outdated = any(znode.instance.is_outdated for znode in state.objects.values())
-            return is_outdated or not state.is_audited
+            return is_outdated or not state.classes
         return all(checker.current(path, text) for path in checker.plain)
 
     def _children(self) -> list[str]:

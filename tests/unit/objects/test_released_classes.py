@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.node.objects import released
-from quorate.node.objects.released import Origin, find_for_offered, find_released
+from quorate import objects
+from quorate.migration import released_classes as released
+from quorate.migration.level1.classes import fingerprints_of
+from quorate.migration.released_classes import Origin, find_for_offered, find_released
 from quorate.objects.classes import register
 from quorate.objects.own_files import OwnFile
 from support.projects import imported
@@ -49,9 +51,20 @@ def test_a_released_class_keeps_its_fingerprints(path: str, level_1: int, level_
     """It is found under both, whatever has become of its file, and under no other."""
     module, _, name = f"quorate.objects.{path}".rpartition(".")
     origin = Origin(name, (OwnFile(module, "edited.py", b"", is_package=False),), ())
-    assert find_released(origin, level_2).fingerprints() == [level_2, level_1]
+    assert find_released(origin, level_2).fingerprint == level_2
     assert find_released(origin, level_1).level1.fingerprint == level_1
     assert find_released(origin, level_2 + 1) is None
+
+
+def test_the_shipped_classes_have_the_bytes_of_the_last_release() -> None:
+    """Logs replay with these texts. An edit goes into ``migration/released/`` with its release."""
+    *_, last = released._releases()
+    folder = Path(objects.__file__).parent
+    files = {folder / "blocking.py", *folder.glob("shipped/*.py")} - {
+        folder / "shipped/__init__.py"
+    }
+    present = {str(file): file.read_bytes().replace(b"\r\n", b"\n") for file in files}
+    assert present == {each.path: each.text for each in last.values()}
 
 
 @pytest.mark.long
@@ -62,7 +75,7 @@ def test_a_subclass_is_found_with_the_files_of_each_release(
     with imported(tmp_path, {"hits.py": SUBCLASS}, "hits:Hits") as cls:
         cls.hit.__globals__["STEP"] = 7
         then = register(cls)
-        numbers = then.fingerprints()
+        numbers = [then.fingerprint, *fingerprints_of(then)]
     own, counter, refusals = then.code.files
     for name, text in {
         "0.9.0/shipped/counter": counter.text,

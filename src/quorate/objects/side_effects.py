@@ -1,7 +1,11 @@
-"""A static check for nondeterministic code, which makes replicas diverge (docs/guides/objects.md).
+"""A static check for code that acts outside its object (docs/guides/objects.md).
 
-Names are resolved in their module, so aliases such as ``from time import time as t`` are seen.
-Users can suppress a finding with a comment. Audits catch at run time what this check misses.
+A command may run twice or be undone, and another runner may take over at any time. So a class must
+not do I/O, sleep, start threads or keep state outside its fields. It may read clocks and draw
+random numbers, since the log carries what a call did.
+
+Names are resolved in their module, so aliases such as ``from time import sleep as s`` are seen.
+Users can suppress a finding with a comment.
 
 Invariant: a class that an earlier release accepted has no finding.
 """
@@ -20,7 +24,6 @@ from types import ModuleType
 from typing import Any, Final, TypeAlias
 
 from quorate.late_imports import late_import
-from quorate.objects.set_order import SetOrderCheck
 from quorate.objects.source import UNKNOWN, Source, Unit
 
 _Findings: TypeAlias = Iterator[tuple[Any, str]]
@@ -33,20 +36,11 @@ _ALLOW: Final = re.compile(r"#\s*quorate:\s*allow\b")
 
 _OUTSIDE: Final = "changes state outside the object; use a field"
 _PURE: Final = re.compile(
-    r"sys\.(maxsize|maxunicode|float_info|intern)|time\.struct_time|pathlib\.(_local\.)?Pure.*"
-    r"|socket\.(inet_.*|[hn]to[hn][ls])|queue\.(Empty|Full)"
+    r"sys\.(maxsize|maxunicode|float_info|intern)|pathlib\.(_local\.)?Pure.*"
+    r"|socket\.(inet_.*|[hn]to[hn][ls])|queue\.(Empty|Full)|(os|posix)\.(urandom|getrandom)"
 )
-_PURE_WITH_ARGUMENTS: Final = {"time.strftime": 2, "time.asctime": 1, "random.Random": 1}
 _FORBIDDEN: Final = {
-    r"time\.sleep": "would stop every node; raise quorate.NotYet(retry_ms=...)",
-    r"time\.(localtime|mktime|ctime)": "uses the time zone of one node; use time.gmtime(seconds)",
-    r"time\.(?!gmtime|strptime).*|datetime\.date(time)?\.(now|utcnow|today)": (
-        "reads the clock of one node; use quorate.now() or quorate.monotonic_ms()"
-    ),
-    r"(random|numpy\.random|secrets)\..*|uuid\.uuid[14678]|(os|posix)\.(urandom|getrandom)": (
-        "differs on every node; use quorate.random()"
-    ),
-    r"builtins\.(hash|id)": "differs in every process; use hashlib, or a counter in a field",
+    r"time\.sleep": "would hold up other calls; raise quorate.NotYet(retry_ms=...)",
     r"builtins\.(eval|exec|globals|__import__)|importlib\..*": "hides code from these checks",
     r"builtins\.(input|breakpoint)|io\.open|quorate\.client\.(?!errors|values).*"
     r"|(os|posix|sys|genericpath|pathlib|shutil|glob|tempfile|socket|ssl|select|subprocess|signal"
@@ -68,13 +62,11 @@ _MUTATORS: Final = frozenset(
 
 
 def findings(source: Source, queries: set[str]) -> list[str]:
-    """Return one message per nondeterministic construct, then ``ADVICE``; empty if none."""
+    """Return one message per forbidden construct, then ``ADVICE``; empty if none."""
     found: dict[tuple[str, int, str], str] = {}
-    sets = SetOrderCheck(source)
     for unit in source.units:
         here, allowed = [*_forbidden_names(_with_imports(unit))], _allowed_lines(unit)
         for function in unit.functions():
-            here += sets.findings(function, unit)
             here += _writes(function, unit, source.cls, queries)
         for node, reason in here:
             if node.lineno not in allowed:
@@ -162,14 +154,9 @@ def _harmless(unit: Unit) -> Iterator[ast.AST]:
         for field in ("annotation", "returns"):
             if annotation := getattr(node, field, None):
                 yield from ast.walk(annotation)
-        if isinstance(node, ast.Call):
-            name = _full_name(unit.resolve(node.func), node.func, unit)
-            given = [each for each in node.args if getattr(each, "value", each) is not None]
-            if len(given) >= _PURE_WITH_ARGUMENTS.get(name, sys.maxsize):
-                yield node.func
-        elif isinstance(node, ast.FunctionDef):
+        if isinstance(node, ast.FunctionDef):
             inside = [each for each in ast.walk(node) if isinstance(each, ast.Name)]
-            bound = _bound_otherwise(node) | ({"hash", "id"} if node.name == "__hash__" else set())
+            bound = _bound_otherwise(node)
             yield from (each for each in inside if each.id in bound)
             decorators = [getattr(each, "func", each) for each in node.decorator_list]
             if node not in methods or staticmethod in map(unit.resolve, decorators):

@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from quorate.errors import InvariantBroken, NotYet, RemoteProtocolError
 from quorate.fast_zlib import crc32
+from quorate.migration.level1.classes import Level1Class, Level1Meter
 from quorate.objects.context import HERE
 from quorate.objects.instance import Instance
 from quorate.objects.interface import Method
-from quorate.objects.level1.classes import Level1Class, Level1Meter
 from quorate.objects.metering import Meter, OutOfSteps
 from quorate.objects.running import Copy, History, Unusable, as_in_every_node, retry_ms_of
 from quorate.objects.wire import (
@@ -235,9 +235,28 @@ class Level1Instance:
         return failed("a query cannot wait; make it a command") if answer == PARKED else answer
 
     def _run(self, method: Method, meter: Meter, arguments: dict[str, Any], call: bytes) -> bytes:
-        return perform(
-            self, self.history.kind, self.live_object(), (method, arguments), meter, call
-        )
+        """Call a method; return the answer, and set ``error`` or ``retry_ms``."""
+        kind, it = self.history.kind, self.live_object()
+        HERE.of(call).meter = meter
+        try:
+            value = meter.callee(method.function)(it, **arguments)
+        except MemoryError:
+            raise
+        except (Exception, SystemExit, GeneratorExit, OutOfSteps) as raised:
+            self.error = error = as_in_every_node(raised)
+            if not isinstance(error, NotYet):
+                return bytes(kind.raised(error))
+            self.retry_ms = retry_ms_of(error)
+            return PARKED
+        finally:
+            HERE.call, HERE.meter = b"", None
+        try:
+            return bytes(kind.returned(method, value))
+        except MemoryError:
+            raise
+        except Exception as error:
+            self.error = error
+            return failed("the result cannot be encoded; check its annotation. Nothing changed")
 
     def _undo(self, meter: Meter) -> None:
         if meter.can_undo and not meter.is_opaque and self.history.kind.owner.is_transparent:
@@ -288,38 +307,6 @@ class Level1Instance:
         self.history = History(kind, base, [])
         self._it, self._data, self._calls_bytes = decoded, base, 0
         return ""
-
-
-def perform(
-    instance: Any,
-    kind: Level1Class,
-    it: Any,
-    parsed: tuple[Method, dict[str, Any]],
-    meter: Meter,
-    call: bytes,
-) -> bytes:
-    """Call a method of ``it``; return the answer, and set ``instance.error`` or ``retry_ms``."""
-    method, arguments = parsed
-    HERE.of(call).meter = meter
-    try:
-        value = meter.callee(method.function)(it, **arguments)
-    except MemoryError:
-        raise
-    except (Exception, SystemExit, GeneratorExit, OutOfSteps) as raised:
-        instance.error = error = as_in_every_node(raised)
-        if not isinstance(error, NotYet):
-            return kind.raised(error)
-        instance.retry_ms = retry_ms_of(error)
-        return PARKED
-    finally:
-        HERE.call, HERE.meter = b"", None
-    try:
-        return kind.returned(method, value)
-    except MemoryError:
-        raise
-    except Exception as error:
-        instance.error = error
-        return failed("the result cannot be encoded; check its annotation. Nothing changed")
 
 
 def _too_large(size: int) -> str:

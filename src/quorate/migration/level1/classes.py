@@ -6,6 +6,7 @@ from collections.abc import Set as AbstractSet
 from typing import TYPE_CHECKING, Any, Final, get_origin
 
 from quorate.errors import InvalidClass
+from quorate.migration.level1.fingerprint import fingerprint_of
 from quorate.objects import codec
 from quorate.objects.context import HERE
 from quorate.objects.interface import Method
@@ -17,7 +18,12 @@ from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED, RESULT, pack_call, un
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
 
-UNLIMITED_STEPS: Final = 1 << 40
+_UNLIMITED_STEPS: Final = 1 << 40
+
+
+def fingerprints_of(kind: ObjectClass) -> list[int]:
+    """Those of a class and of its earlier versions, as far as feature level 1 can run them."""
+    return [each.level1.fingerprint for each in kind.versions() if each.level1]
 
 
 class Level1Meter(Meter):
@@ -26,7 +32,7 @@ class Level1Meter(Meter):
     __slots__ = ()
 
     def __init__(self, *, is_replay: bool = False) -> None:
-        super().__init__(UNLIMITED_STEPS, is_replay)
+        super().__init__(_UNLIMITED_STEPS, is_replay)
 
     def ordered(self, items: Any, *, is_lazy: bool = True) -> Any:  # noqa: ARG002
         """Return ``items`` unchanged: feature level 1 does not sort sets for loops."""
@@ -54,10 +60,10 @@ class Level1Class:
         self._decode = codec.decoder(self.cls if self._is_typed else dict[str, Any]).decode
         source = Source(self.cls, with_conversion=False)
         self._files = frozenset(unit.file for unit in source.units)
-        self.fingerprint = source.fingerprint()
+        self.fingerprint = fingerprint_of(source)
         self.conversion = 0
         if owner.previous:
-            self.conversion = Source(self.cls, with_conversion=True).fingerprint()
+            self.conversion = fingerprint_of(Source(self.cls, with_conversion=True))
         try:
             self.load(self.encode(self.cls()))
         except codec.UNFIT as error:

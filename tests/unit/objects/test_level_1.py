@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
+from quorate.migration.level1.instance import Level1Instance
 from quorate.objects import codec, command
 from quorate.objects.active import ActiveClass
 from quorate.objects.classes import register
-from quorate.objects.level1.instance import Level1Instance
 from quorate.objects.wire import RESULT, pack_call
 
 

@@ -1,6 +1,6 @@
 """Imports a class with the shipped classes as an earlier release had them.
 
-``objects/released/VERSION/`` has the files of the shipped classes that the release changed; the
+``released/VERSION/`` has the files of the shipped classes that the release changed; the
 others are those of the releases before it. 0.2.0 has the same as ``7f81bcd``. The suffix ``.txt``
 keeps formatters and importers away, since each byte is part of a fingerprint.
 
@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate import objects
+from quorate.migration.level1.classes import fingerprints_of
 from quorate.objects.classes import ObjectClass, register
 from quorate.objects.kept.importing import import_class
 from quorate.objects.own_files import OwnFile, is_shipped
 
 _OBJECTS: Final = Path(objects.__file__).parent
-FOLDER: Final = _OBJECTS / "released"
+FOLDER: Final = Path(__file__).parent / "released"
 
 
 class Origin(NamedTuple):
@@ -40,7 +41,7 @@ def find_released(origin: Origin, fingerprint: int) -> ObjectClass | None:
             own = [release.get(each.name, each) for each in origin.files]
             files = tuple(dict.fromkeys([*own, *release.values()]))
             for kind in _imported(origin._replace(files=files)):
-                if fingerprint in kind.fingerprints():
+                if fingerprint in (*kind.fingerprints(), *fingerprints_of(kind)):
                     return kind
     return None
 
