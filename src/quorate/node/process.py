@@ -21,6 +21,7 @@ from quorate.errors import CorruptData, DiskFailed, QuorateError, WrongDirectory
 from quorate.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_WAITS, SET_ASIDE
 from quorate.node.admin.tokens import read_tokens
 from quorate.node.bootstrap import (
+    Bootstrap,
     begin_again,
     check_certificate_for_auto_id,
     check_joiner,
@@ -44,6 +45,7 @@ from quorate.node.security.security import Security
 from quorate.node.service_manager import report_while_waiting
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.stop_signals import hold_stop
+from quorate.storage.code_folder import CODE_NAME, CodeFolder
 from quorate.storage.disk import Disk
 from quorate.storage.held_disk import HeldDisk
 from quorate.storage.identity import Identity, load_identity, prepare_founder, refuse_foreign
@@ -175,6 +177,7 @@ def _run(
             identity = _begin(settings, disk, identity, security, owner)
         bootstrap = begin_again(settings, identity, load_members(disk))
         owner.begin_loading()
+        _try_old_calls(settings, identity, bootstrap, security, owner)
 
         def repair(identity: Identity, damage: CorruptData) -> None:
             from quorate.cluster.backfill import Timeouts, backfill_log  # noqa: PLC0415 - rare
@@ -222,6 +225,38 @@ def _run(
         return EXIT_CLEAN
     finally:
         store.close()
+
+
+def _try_old_calls(
+    settings: NodeSettings,
+    identity: Identity,
+    bootstrap: Bootstrap,
+    security: Security,
+    owner: Owner,
+) -> None:
+    """Raise ``ClassMissing`` if the directory needs its earlier release (``trial_replay.py``)."""
+    data, known, offered = settings.data, bootstrap.last_known, settings.objects
+    if not offered and not (data / CODE_NAME).is_dir():
+        return
+    from quorate.node.objects.environment import Environment  # noqa: PLC0415 - only with classes
+
+    earlier = Environment(CodeFolder(data), is_new=False).earlier
+    if not earlier and offered and all(kind.is_shipped for kind in offered):
+        return
+    from quorate.node.objects import trial_replay  # noqa: PLC0415 - likewise
+
+    path = trial_replay.replay(data, identity, offered, is_program=owner.is_program)
+    if path and earlier:
+        others = [
+            str(address)
+            for node, address in (*bootstrap.known_addresses().items(), *bootstrap.listed.items())
+            if node != settings.node_id
+            and (known is None or (node in known.voters and node not in known.witnesses))
+        ]
+        own = str(bootstrap.peer_address or "")
+        task = trial_replay.await_another_voter(identity, own, others, path, earlier)
+        work = _work(task, security)
+        run_loop(lambda: _waiting(work, owner, settings, security))
 
 
 def _begin(

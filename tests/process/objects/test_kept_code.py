@@ -1,4 +1,4 @@
-"""Real nodes whose classes are edited, whose Python changes, or whose calls do not return."""
+"""Real nodes whose classes are edited, or whose Python changes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,7 @@ import quorate
 from support.harness import PATIENCE, Cluster, Node, environment, run_quorate, wait_until
 from support.ports import HOST
 from support.projects import write_project
+from support.releases import release_environ
 
 pytestmark = pytest.mark.process
 
@@ -23,16 +26,10 @@ SHOP = {
     "shop/__init__.py": "",
     "shop/rules/prices.py": "PRICE = 1",
     "installed/site-packages/rates.py": """
-        import itertools, os, signal
+        import os
         FACTOR = int(os.environ.get("FACTOR", 1))
-
-        def hang():
-            # The kernel may give the timer's signal to any thread. This makes it another one.
-            signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPROF})
-            any(itertools.repeat(0))
     """,
     "shop/till.py": """
-        import re
         from dataclasses import dataclass
         import quorate, rates
         from .rules import prices
@@ -49,23 +46,8 @@ SHOP = {
             @quorate.query
             def total(self) -> int:
                 return self.cents
-
-            @quorate.query
-            def search(self) -> None:
-                re.fullmatch("(a+)+", "a" * 99 + "b")
-
-            @quorate.command
-            def match(self) -> None:
-                re.fullmatch("(a+)+", "a" * 99 + "b")
-
-            @quorate.command
-            def pack(self) -> None:
-                rates.hang()
     """,
 }
-
-
-IN_THE_NODES = ("--feature-level-max", "2")
 
 
 class Till:
@@ -75,12 +57,6 @@ class Till:
     def sell(self) -> int: ...
     @quorate.query
     def total(self) -> int: ...
-    @quorate.query
-    def search(self) -> None: ...
-    @quorate.command
-    def match(self) -> None: ...
-    @quorate.command
-    def pack(self) -> None: ...
 
 
 class Shop(Cluster):
@@ -116,6 +92,18 @@ class Shop(Cluster):
             return all(page and page["objects"][0]["runs_given_code"] for page in pages)
 
         wait_until(is_done, PATIENCE, "the cluster has switched")
+
+    @contextmanager
+    def at_level_2(self) -> Iterator[None]:
+        """Nodes that start meanwhile run 0.3.0, held at the level where the log has calls."""
+        path = self.environ["PYTHONPATH"]
+        self.environ["PYTHONPATH"] = f"{release_environ('4e41465d')['PYTHONPATH']}:{path}"
+        for node in self.nodes.values():
+            node.options = [*node.options, "--feature-level-max", "2"]
+        yield
+        self.environ["PYTHONPATH"] = path
+        for node in self.nodes.values():
+            node.options = node.options[:-2]
 
     def change_python(self, *nodes: Node) -> None:
         """As if under another Python, which computes something else."""
@@ -283,29 +271,38 @@ def test_a_setting_is_changed_after_a_crash(tmp_path: Path) -> None:
 
 
 def test_a_single_node_under_another_python(tmp_path: Path) -> None:
-    """After a clean stop it replays nothing. After a crash it says how to go on."""
-    with Shop(tmp_path, 1, *IN_THE_NODES) as shop:
+    """After a clean stop at level 2 it replays nothing."""
+    with Shop(tmp_path, 1) as shop:
         node = shop.nodes[1]
-        shop.start(60)
+        with shop.at_level_2():
+            shop.start(60)
         shop.call("sell")
         assert node.terminate(60) == 0
         shop.change_python(node)
         shop.start(60)
         wait_stamped(node)
         assert shop.call("sell") == 3
+        assert "--skip-calls" not in node.log
+
+
+def test_a_node_replays_the_calls_of_level_2_only_once(tmp_path: Path) -> None:
+    """It gives its advice before them, and takes a snapshot after them."""
+    with Shop(tmp_path, 1) as shop:
+        node = shop.nodes[1]
+        with shop.at_level_2():
+            shop.start(60)
+        shop.call("sell")
         node.kill()
-        shop.change_python(node)
-        node.start()
-        assert node.wait(60) == 2
-        assert re.search("first ran under Python 3.10.*delete code/environment", node.log)
-        (node.data / "code/environment").unlink()
-        shop.environ["FACTOR"] = "2"
+        assert not [*node.data.glob("snapshot-*")]
         shop.start(60)
-        assert shop.call("total") == 3
+        wait_until(lambda: [*node.data.glob("snapshot-*")], PATIENCE, "a snapshot")
+        node.kill()
+        shop.start(60)
+        assert (shop.call("sell"), node.log.count("--skip-calls")) == (2, 1)
 
 
 def test_a_crashed_node_keeps_the_effects_of_commands_under_another_python(tmp_path: Path) -> None:
-    """At feature level 3 it replays none."""
+    """The log has their effects, so it runs none again."""
     with Shop(tmp_path, 1) as shop:
         shop.start(60)
         assert shop.call("sell") == 1
@@ -315,38 +312,44 @@ def test_a_crashed_node_keeps_the_effects_of_commands_under_another_python(tmp_p
         assert [shop.call("total"), shop.call("sell")] == [1, 3]
 
 
-def test_a_node_that_crashed_takes_from_its_peers_what_another_python_changes(
-    tmp_path: Path,
-) -> None:
-    """It never shows its own result."""
-    with Shop(tmp_path, 3, *IN_THE_NODES) as shop:
-        shop.start(60)
+def test_a_node_that_crashed_needs_a_peer_to_confirm_its_calls_of_level_2(tmp_path: Path) -> None:
+    """Alone it exits and writes nothing. With its peers it never shows its own result."""
+    with Shop(tmp_path, 3) as shop:
+        with shop.at_level_2():
+            shop.start(60)
         node = shop.followers()[0]
         assert shop.call("sell", node) == 1
         node.kill()
+        assert [each.terminate(60) for each in shop.nodes.values() if each is not node] == [0, 0]
         shop.change_python(node)
+        before = files_of(node)
+        node.start()
+        assert (node.wait(60), files_of(node)) == (2, before)
+        assert re.search("first ran under Python 3.10.*start it first", node.log)
         shop.start(60)
         assert shop.call("total", node) == 1
         wait_stamped(node)
 
 
-@pytest.mark.parametrize("method", ["match", "pack"])
-def test_a_command_that_hangs_in_c_is_named_and_skipped(tmp_path: Path, method: str) -> None:
-    """In a regular expression, and where not even signal handlers run. A query is ended."""
-    with Shop(tmp_path, 1, *IN_THE_NODES) as shop, ThreadPoolExecutor(1) as pool:
-        node = shop.nodes[1]
+def files_of(node: Node) -> dict[Path, bytes]:
+    """All but ``LOCK``, which has the id of the last process."""
+    paths = (path for path in node.data.rglob("*") if path.is_file() and path.name != "LOCK")
+    return {path: path.read_bytes() for path in paths}
+
+
+@pytest.mark.execs
+def test_a_node_without_old_data_never_loads_the_migration(tmp_path: Path) -> None:
+    """Neither it nor its runner does, with a recording, through an edit and a crash."""
+    shipped = ("--objects", "shop.till:Till,quorate.objects.shipped:Counter")
+    with Shop(tmp_path, 1, *shipped, "--record", str(tmp_path / "recording")) as shop:
+        node, shop.environ["PYTHONVERBOSE"] = shop.nodes[1], "1"
         shop.start(60)
         shop.call("sell")
-        if method == "match":  # it takes seconds, and does not depend on the command
-            with pytest.raises(quorate.CallFailed):
-                shop.call("search")
-        hanging = pool.submit(shop.call, method)
-        pattern = rf"Till.{method} on /till.* (--skip-calls \w+)"
-        advice = wait_until(lambda: re.search(pattern, node.log), 60, "the call is named")[1]
-        assert "till.py" in node.log
         node.kill()
-        node.options += advice.split()
+        shop.set_price(10)
         shop.start(60)
-        with pytest.raises(quorate.CallFailed, match="skipped"):
-            hanging.result(60)
-        assert shop.call("sell") == 2
+        shop.wait_switched()
+        assert shop.call("sell") == 11
+        assert node.terminate(60) == 0
+    assert "import 'quorate.objects.kept.importing'" in node.log
+    assert "import 'quorate.migration" not in node.log
