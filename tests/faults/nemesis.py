@@ -1,4 +1,8 @@
-"""The faults of real nodes. Each is a context manager, and lasts as long as its block."""
+"""The faults of real nodes. Each is a context manager, and lasts as long as its block.
+
+The block begins when the victims have ended or stand still, or their links are cut. It does not
+wait until other nodes notice, because these runs check what clients do in that time.
+"""
 
 import http.client
 import random
@@ -11,13 +15,15 @@ from contextlib import ExitStack, contextmanager, suppress
 
 from quorate.testing import Fault
 from support.harness import PATIENCE, Cluster, Node, wait_until
+from support.signals import send_signal
 
 TARGETS = ("a node", "the leader", "a follower", "two", "two followers", "all")
 
 
 def pause(process: subprocess.Popen) -> Fault:
     """Suspend a process until the fault ends."""
-    process.send_signal(signal.SIGSTOP)
+    if process.poll() is None:
+        send_signal(process.pid, signal.SIGSTOP)
     return Fault(lambda: process.send_signal(signal.SIGCONT))
 
 
@@ -63,13 +69,14 @@ class Nemesis:
             match action:
                 case "kill":
                     for node in victims:
-                        node.send(signal.SIGKILL)
+                        node.process.kill()
                         time.sleep(self.rng.choice((0.0, 0.0, self.rng.uniform(0, 0.05))))
                     for node in victims:
                         node.wait()
                 case "terminate":
                     for node in victims:
-                        node.terminate()
+                        node.send(signal.SIGTERM)
+                        node.wait()
                 case "stop":
                     for node in victims:
                         stack.enter_context(pause(node.process))

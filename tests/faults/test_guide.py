@@ -19,10 +19,11 @@ import pytest
 import quorate
 from faults.guide import machines
 from faults.guide.checks import Run, check, only_counted, reported
-from faults.guide.stage import Machine, Program, Stage, send
+from faults.guide.stage import Machine, Program, Stage
 from quorate.protocol import job_record
 from support.harness import PATIENCE, wait_until
 from support.ports import free_ports
+from support.signals import send_to_all
 
 pytestmark = pytest.mark.process
 
@@ -139,7 +140,9 @@ def test_the_commands_without_quorate_are_found_out(stage):
 
     def has_all_problems():
         if int(time.time()) % 3 == 0:
-            send([pid for machine in stage.machines for pid in machine.pids()], signal.SIGKILL)
+            send_to_all(
+                [pid for machine in stage.machines for pid in machine.pids()], signal.SIGKILL
+            )
         problems, _ = check(stage.journal.runs("invoices"), [], [])
         kinds = {problem.partition(":")[0] for problem in problems}
         return kinds == {"overlap", "twice", "skipped in silence"}

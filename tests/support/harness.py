@@ -1,28 +1,29 @@
 """Starts, kills and restarts real nodes on free loop-back ports; stops everything it started.
 
 Used by tests with real processes and by ``bench/``. It touches processes that it started
-itself and no others, and every wait has an end.
+itself and no others, and every wait has an end. A fault returns when its effect can be seen.
 """
 
 import contextlib
 import http.client
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
 import quorate
-from quorate.node.versions import LEVEL_VARIABLE
 from quorate.replication.marks import MARK_EVERY_MS
 from support.ports import HOST, free_ports
+from support.signals import send_signal, states_of
 
 SOURCE = Path(quorate.__file__).parents[1]
 PATIENCE = 60.0
@@ -95,16 +96,35 @@ def run_quorate(
 
 def is_alive(pid: int) -> bool:
     """Whether a process runs (a zombie does not)."""
-    return _state_of(pid) not in "ZX"
+    return not states_of(pid).issubset("ZX")
 
 
-def _state_of(pid: int) -> str:
-    """The letter of proc(5); X if the process is gone."""
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return "X"
-    return stat.rpartition(")")[2].split()[0]
+def wait_missed(pages: Callable[[], Iterable[Mapping[str, Any] | None]], lost: str) -> None:
+    """In a test, wait until the nodes that are left have noticed the end of another.
+
+    Then none has a link to it or follows it, and a leader that has lost its majority has stepped
+    down. Programs that measure do not wait, because this time is part of what they measure.
+
+    Args:
+        pages: gives the status of each node of one cluster that is left; None without an answer.
+        lost: a pattern for the peer addresses of the nodes that have ended.
+    """
+
+    def has_noticed(page: Mapping[str, Any], others: Mapping[int, Mapping[str, Any]]) -> bool:
+        gone = {int(node) for node, at in page["cluster"].items() if re.fullmatch(lost, at)}
+        leader, voters = page["leader"], set(page["voters"])
+        if gone & {*page["linked"], leader}:
+            return False
+        if leader == page["node_id"]:
+            return not gone or 2 * len(voters & {leader, *page["linked"]}) > len(voters)
+        return leader not in others or others[leader]["leader"] == leader
+
+    def have_noticed() -> bool:
+        left = {page["node_id"]: page for page in pages() if page and "linked" in page}
+        return all(has_noticed(page, left) for page in left.values())
+
+    if "PYTEST_CURRENT_TEST" in os.environ:
+        wait_until(have_noticed, PATIENCE, f"the other nodes miss {lost}")
 
 
 class Node:
@@ -123,6 +143,7 @@ class Node:
         self.environ: dict[str, str] = {}
         self.stderr: int | None = None  # a descriptor; None: the log
         self.process: subprocess.Popen[bytes] | None = None
+        self.peers: Mapping[int, Node] = {}  # the nodes of its ``Cluster``
 
     @property
     def server(self) -> str:
@@ -167,22 +188,25 @@ class Node:
             )
 
     def send(self, number: signal.Signals) -> None:
-        """Send a signal; after SIGSTOP the node stands still when this returns."""
+        """Send a signal, and wait for the effect of SIGSTOP or SIGKILL on this node alone."""
         assert self.process is not None
-        self.process.send_signal(number)
-        if number == signal.SIGSTOP:
-            wait_until(lambda: self.is_paused or not self.is_running, PATIENCE, "it stands still")
+        if self.is_running:
+            send_signal(self.process.pid, number)
 
     def kill(self) -> None:
-        """kill -9, and wait for the end."""
-        assert self.process is not None
-        self.process.kill()
-        self.process.wait(PATIENCE)
+        """kill -9; wait for the end, and until the other nodes have noticed (``wait_missed``)."""
+        kill_together(self)
 
     def terminate(self, seconds: float = PATIENCE) -> int:
-        """SIGTERM; returns the exit code."""
+        """SIGTERM; wait like ``kill``, and return the exit code."""
         self.send(signal.SIGTERM)
-        return self.wait(seconds)
+        code = self.wait(seconds)
+        self.wait_missed()
+        return code
+
+    def wait_missed(self) -> None:
+        others = [node for node in self.peers.values() if node.is_running]
+        wait_missed(lambda: map(Node.status, others), f".*:{self.peer_port}")
 
     def wait(self, seconds: float = PATIENCE) -> int:
         assert self.process is not None
@@ -194,7 +218,7 @@ class Node:
 
     @property
     def is_paused(self) -> bool:
-        return self.process is not None and _state_of(self.process.pid) == "T"
+        return self.process is not None and "T" in states_of(self.process.pid)
 
     def page(self, path: str) -> tuple[int, str] | None:
         """Code and body of an admin page; None without an answer."""
@@ -241,6 +265,17 @@ class Node:
         return answer.decode()
 
 
+def kill_together(*nodes: Node) -> None:
+    """kill -9 these nodes at once; wait for their end, and until the others have noticed."""
+    for node in nodes:
+        assert node.process is not None
+        node.process.kill()
+    for node in nodes:
+        node.wait()
+    for node in nodes:
+        node.wait_missed()
+
+
 class Cluster:
     """Nodes 1 to N. A context manager: everything is dead at the end."""
 
@@ -256,7 +291,7 @@ class Cluster:
             for number in range(1, size + 1)
         }
         for node in self.nodes.values():
-            node.cluster = self.members
+            node.cluster, node.peers = self.members, self.nodes
             node.options = list(options)
 
     def __enter__(self) -> Self:
@@ -282,7 +317,7 @@ class Cluster:
         node.join = ",".join(
             f"{HOST}:{other.peer_port}" for other in self.nodes.values() if other.is_running
         )
-        node.options = [*self.options, *options]
+        node.options, node.peers = [*self.options, *options], self.nodes
         self.nodes[node_id] = node
         return node
 
@@ -332,23 +367,23 @@ class Cluster:
     def wait_quiet_log(self, seconds: float = PATIENCE) -> None:
         """Wait until all running nodes have applied the whole log.
 
-        That includes what a new cluster writes by itself, of which the feature level comes last,
-        and the leader's note with the members' marks, which follows any entry within a second.
+        That includes what a new cluster writes by itself, and the leader's note with the members'
+        marks, which follows any entry within a second. A node without peers writes no such note.
         """
         seen = (0, 0.0)  # an index, and since when all have it
-        is_held_back = any(node.environ.get(LEVEL_VARIABLE) == "0" for node in self.nodes.values())
 
         def is_quiet() -> bool:
             nonlocal seen
             pages = [node.status() for node in self.nodes.values() if node.is_running]
-            if not all(page and (page["feature_level"] or is_held_back) for page in pages):
+            if not all(page and page["feature_level"] for page in pages):
                 return False
             indexes = {page[key] for page in pages for key in ("last_index", "applied_index")}
             if indexes != {seen[0]}:
                 seen = (max(indexes), time.monotonic())
-            return time.monotonic() - seen[1] > 1.5 * MARK_EVERY_MS / 1000
+            has_peers = any(len(page["cluster"]) > 1 for page in pages)
+            return time.monotonic() - seen[1] > (1.5 if has_peers else 0.3) * MARK_EVERY_MS / 1000
 
-        wait_until(is_quiet, seconds, "the log is quiet", pause_seconds=0.25)
+        wait_until(is_quiet, seconds, "the log is quiet", pause_seconds=0.1)
 
     def leader(self, seconds: float = PATIENCE) -> Node:
         """The node that leads and says so."""
@@ -370,11 +405,7 @@ class Cluster:
 
     def kill_all(self) -> None:
         """kill -9 whatever runs, at once."""
-        running = [node for node in self.nodes.values() if node.is_running]
-        for node in running:
-            node.send(signal.SIGKILL)
-        for node in running:
-            node.wait(PATIENCE)
+        kill_together(*(node for node in self.nodes.values() if node.is_running))
 
 
 class SteadyCluster(Cluster):

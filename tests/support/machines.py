@@ -1,18 +1,20 @@
 """Real ``quorate machine`` processes, each on a loopback host of its own with the same ports."""
 
-import os
 import secrets
 import shutil
 import signal
 import subprocess
+from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
 from quorate.cli.common.ask import read_page, request
 from quorate.cluster.addresses import Address
-from support.harness import PATIENCE, environment, quorate_command, wait_until
+from support.harness import PATIENCE, environment, quorate_command, wait_missed, wait_until
 from support.ports import free_ports
+from support.signals import send_signal
 
 STEADY = ("--election-timeout", "2s", "--tick", "4s")
 
@@ -73,12 +75,22 @@ class Machines:
                 )
 
     def kill(self, *names: str) -> None:
-        """End machines and their nodes at once, like a power loss."""
+        """End machines and their nodes at once, like a power loss; wait like ``Node.kill``."""
         for name in names:
-            process = self.running.pop(name)
             with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.communicate()
+                send_signal(-self.running[name].pid, signal.SIGKILL)
+        for name in names:
+            self.running.pop(name).communicate()
+        lost = "|".join(f"{self.hosts[name]}:.*" for name in names)
+        folders = [folder for name in self.running for folder in self.replicas_on_disk(name)]
+        for group in {int(folder.split("-")[1]) for folder in folders}:
+            wait_missed(partial(self._statuses_of, group), lost)
+
+    def _statuses_of(self, group: int) -> Iterator[dict[str, Any]]:
+        for name in self.running:
+            with suppress(OSError):
+                admin = Address(self.hosts[name], self.port + 199 + group)
+                yield read_page(request(admin, "GET", "/status", 5.0)[1])
 
     def wipe(self, name: str) -> None:
         self.kill(name)

@@ -5,14 +5,13 @@ long enough, and plays cron.
 """
 
 import contextlib
-import os
 import random
 import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
@@ -20,6 +19,7 @@ from typing import Any, Self
 from faults.guide.checks import Journal, Pause, Run
 from support import ROOT
 from support.harness import PATIENCE, SOURCE, Cluster, wait_until
+from support.signals import send_to_all
 
 EXAMPLES = ROOT / "examples" / "applications"
 SESSION_SECONDS = 3
@@ -62,7 +62,7 @@ class Program:
 
     def kill(self) -> None:
         def is_gone() -> bool:
-            send(pids := self.pids(), signal.SIGKILL)
+            send_to_all(pids := self.pids(), signal.SIGKILL)
             return not pids
 
         if self.process:
@@ -81,12 +81,6 @@ class Machine:
 
     def pids(self) -> list[int]:
         return [pid for program in self.started for pid in program.pids()]
-
-
-def send(pids: Iterable[int], number: signal.Signals) -> None:
-    for pid in pids:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
 
 
 class Stage(contextlib.ExitStack):
@@ -224,7 +218,7 @@ class Stage(contextlib.ExitStack):
         machine, pid = self.worker(work)
         pids = [pid] if fault.endswith("worker") else machine.pids()
         if fault.startswith("kill"):
-            send(pids, signal.SIGKILL)
+            send_to_all(pids, signal.SIGKILL)
         elif fault.startswith("pause"):
             self._pause(pids)
         else:
@@ -234,7 +228,7 @@ class Stage(contextlib.ExitStack):
                 else:
                     program.process.terminate()
                     if program.is_unit:
-                        send(set(program.pids()) - {program.process.pid}, signal.SIGTERM)
+                        send_to_all(set(program.pids()) - {program.process.pid}, signal.SIGTERM)
 
     def _strike_nodes(self, fault: str, work: str, chance: float, node_id: int) -> None:
         nodes = list(self.cluster.nodes.values())
@@ -253,13 +247,13 @@ class Stage(contextlib.ExitStack):
 
     def _pause(self, pids: list[int]) -> None:
         started = time.monotonic()
-        send(pids, signal.SIGSTOP)
+        send_to_all(pids, signal.SIGSTOP)
 
         def resume() -> None:
             # A pid that was freed meanwhile may be somebody else's by now.
             ours = {pid for machine in self.machines for pid in machine.pids()}
             ours |= {node.process.pid for node in self.cluster.nodes.values() if node.is_running}
-            send(ours.intersection(pids), signal.SIGCONT)
+            send_to_all(ours.intersection(pids), signal.SIGCONT)
             self.pauses.append(Pause(pids, started, time.monotonic()))
 
         self._after(PAUSE_SECONDS, resume)

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from support.signals import send_signal
+
 NETWORK = "192.0.2"  # for documentation (RFC 5737); no route leaves the rehearsal's namespace
 DISK = "512m"
 UNSHARE = ("unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child")
@@ -117,7 +119,7 @@ class Service:
         """As systemd does it, SIGTERM and SIGHUP go to the main process only."""
         with suppress(ProcessLookupError):
             is_for_all = number not in (signal.SIGTERM, signal.SIGHUP)
-            (os.killpg if is_for_all else os.kill)(self.process.pid, number)
+            send_signal(-self.process.pid if is_for_all else self.process.pid, number)
 
     def wait(self, seconds: float) -> int:
         """Its exit code."""

@@ -14,6 +14,7 @@ from quorate.protocol import job_record
 from support.harness import PATIENCE
 from support.ports import HOST, free_ports
 from support.programs import Programs
+from support.signals import send_signal
 
 pytestmark = pytest.mark.process
 
@@ -78,7 +79,7 @@ def test_each_occurrence_is_sent_once_across_a_pause_a_kill_and_a_deployment(pro
     with quorate.connect_sync(hosts) as client:
         wait_for_candidates(2)
         paused = sender()
-        paused.send_signal(signal.SIGSTOP)
+        send_signal(paused.pid, signal.SIGSTOP)
         killed = sender(other_than=paused)
         paused.send_signal(signal.SIGCONT)
         wait_for_candidates(2)

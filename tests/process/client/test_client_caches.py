@@ -13,6 +13,7 @@ import quorate
 from quorate import CREATOR_ACL
 from quorate.client.core.recipes.cache import LOCKS, lock_of
 from support.harness import PATIENCE, environment, wait_until
+from support.signals import send_signal
 
 pytestmark = pytest.mark.process
 
@@ -110,7 +111,7 @@ def test_a_write_outwaits_a_stopped_process_and_a_dead_one(server):
                 reader.stdin.write(b"\n")
                 reader.send_signal(signal.SIGCONT)
                 assert reader.stdout.readline().strip() == data
-                reader.send_signal(signal.SIGSTOP)
+                send_signal(reader.pid, signal.SIGSTOP)
         finally:
             reader.kill()
         assert cache.set(b"last", timeout_ms=PATIENCE * 1_000).version == 2

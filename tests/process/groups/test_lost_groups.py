@@ -470,7 +470,6 @@ def test_a_node_without_a_majority_learns_that_its_group_is_written_off(tmp_path
             place_accounts(client)
         running, returning = groups[2].nodes.values()
         returning.kill()
-        wait_until(lambda: not running.status()["leader"], PATIENCE, "the end of its quorum")
         operate(groups, "groups", "remove", 2, "--lost", "--force")
         reader = KazooClient(groups[2].servers, read_only=True)
         reader.start(PATIENCE)

@@ -27,6 +27,7 @@ from support.kubernetes.isolation import isolated
 from support.kubernetes.kubelet import fetch
 from support.kubernetes.site import HOSTS, Site, running_site
 from support.releases import extract, release_environ
+from support.signals import send_to_all
 
 RELEASED = Path(__file__).with_name("released.yaml")
 """deploy/kubernetes/quorate.yaml of release 7f81bcd."""
@@ -323,8 +324,7 @@ def a_group_that_is_down_stops_evictions_and_no_other_group(site: Site) -> None:
         site.wait(lambda: site.may_evict(0), "a budget")
         replicas = [pid for pod in pods for pid in pod.sandbox.children(f"--group={down}")]
         assert len(replicas) == 3
-        for pid in replicas:
-            os.kill(pid, signal.SIGSTOP)
+        send_to_all(replicas, signal.SIGSTOP)
         site.wait_controller_logs("no pod is ready")
         time.sleep(QUIET_SECONDS)
         assert not any(map(site.may_evict, range(3)))

@@ -18,6 +18,7 @@ from support.certificates import stranger
 from support.harness import PATIENCE, Cluster, is_alive, wait_until
 from support.lock_commands import HOLD, finish, line, sessions
 from support.ports import HOST, free_ports
+from support.signals import send_signal
 
 pytestmark = pytest.mark.process
 
@@ -76,7 +77,7 @@ def test_all_processes_are_dead_before_the_next_holder(start, server, client, fa
         if fault == "cut":
             faults.enter_context(server.cut(*sessions(client)))
         elif fault == "freeze":
-            process.send_signal(signal.SIGSTOP)
+            send_signal(process.pid, signal.SIGSTOP)
             faults.callback(process.send_signal, signal.SIGCONT)
         else:
             targets = {"kill": process.pid, "kill group": -process.pid, "kill watchdog": parent}

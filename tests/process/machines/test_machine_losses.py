@@ -7,8 +7,6 @@ import sys
 import pytest
 
 from quorate import connect_sync
-from quorate.cli.common.ask import read_page, request
-from quorate.cluster.addresses import Address
 from support.harness import PATIENCE, quorate_command, run_quorate, wait_until
 from support.machines import Machines
 
@@ -61,16 +59,6 @@ def offer(machines, name, number, node, *command):
     operate(machines, *command, target, "--id", node, "--cluster", member)
 
 
-def wait_leaderless(machines, name, number):
-    """Recovery and write-off are refused until a leader has noticed the loss of its majority."""
-    admin = Address(machines.hosts[name], machines.port + 199 + number)
-
-    def has_none():
-        return not read_page(request(admin, "GET", "/status", PATIENCE)[1])["leader"]
-
-    wait_until(has_none, PATIENCE, "the leader to step down")
-
-
 def wait_set_aside(machines, name, what):
     folder = machines.directory / name
     return wait_until(lambda: list(folder.glob(f"set-aside-{what}-*")), PATIENCE, what)[0]
@@ -84,7 +72,6 @@ def test_a_written_off_group_leaves_its_last_copy(tmp_path):
         shutil.rmtree(*(tmp_path / "m2").glob("group-2-*"))
         machines.start("m2")
         wait_until(lambda: machines.status("m2").get("is_current"), PATIENCE, "group 1")
-        wait_leaderless(machines, "m1", 2)
         said = operate(machines, "groups", "remove", 2, "--lost", "--force")
         assert "/2: its data is lost" in said
         operate(machines, "log", "inspect", wait_set_aside(machines, "m1", "group-2"))
@@ -135,7 +122,6 @@ def test_groups_are_recovered_from_the_only_machine_that_is_left(tmp_path):
         machines.wipe("m3")
         machines.start("m2", "m3")
         for number in (1, 2):
-            wait_leaderless(machines, "m1", number)
             (survivor,) = (tmp_path / "m1").glob(f"group-{number}-*")
             copy = shutil.copytree(survivor, tmp_path / survivor.name)
             recover = ("cluster", "recover", copy, "--force", "--yes", "--to")

@@ -20,6 +20,7 @@ from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
 from support import kazoo_client
 from support.harness import PATIENCE, run_quorate, wait_until
 from support.machines import Machines
+from support.signals import send_signal
 
 pytestmark = [
     pytest.mark.process,
@@ -138,7 +139,7 @@ def test_a_broken_settings_file_stops_no_running_node(tmp_path: Path) -> None:
         machines.wait_whole()
         root, other = pids(machines, "m1")
         config.write_text("a typing error")
-        os.kill(other, signal.SIGKILL)
+        send_signal(other, signal.SIGKILL)
         wait_logged(machines, "m1", "exit code 2")
         config.write_text("")
         machines.wait_whole()
@@ -230,7 +231,7 @@ def test_the_groups_leave_a_machine_that_hangs(tmp_path: Path) -> None:
         name = next(each["machine"] for each in replicas if each["state"] == "leads")
         hung = machines.running.pop(name)
         try:
-            hung.send_signal(signal.SIGSTOP)
+            send_signal(hung.pid, signal.SIGSTOP)
             machines.wait_whole()
         finally:
             machines.running[name] = hung

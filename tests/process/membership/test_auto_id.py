@@ -8,7 +8,7 @@ from kazoo.client import KazooClient
 
 from quorate.cli.certs.dev_authority import DevAuthority
 from support.certificates import BOTH
-from support.harness import PATIENCE, Cluster, Node, run_quorate, started, wait_until
+from support.harness import PATIENCE, Cluster, Node, kill_together, run_quorate, started, wait_until
 from support.ports import HOST
 
 pytestmark = pytest.mark.process
@@ -34,9 +34,8 @@ def start(*nodes: Node) -> None:
 
 
 def wipe(*nodes: Node) -> None:
+    kill_together(*(node for node in nodes if node.is_running))
     for node in nodes:
-        if node.is_running:
-            node.kill()
         shutil.rmtree(node.data)
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import PATIENCE, Node, SteadyCluster, wait_until
+from support.harness import PATIENCE, Node, SteadyCluster, kill_together, wait_until
 from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
@@ -18,7 +18,6 @@ def field(node: Node, name: str) -> object:
 
 def snapshot_of(node: Node, directory: Path) -> Path:
     node.send(signal.SIGSTOP)
-    wait_until(lambda: node.is_paused, PATIENCE, "the node stands still")
     copy = shutil.copytree(node.data, directory / "snapshot")
     node.send(signal.SIGCONT)
     return copy
@@ -36,8 +35,7 @@ def test_a_reverted_node_waits_for_the_node_that_has_the_writes(tmp_path: Path) 
             cluster.wait_quiet_log()
             assert behind.terminate() == 0
             kazoo.create("/seen-by-two")
-        intact.kill()
-        reverted.kill()
+        kill_together(intact, reverted)
         shutil.rmtree(reverted.data)
         copy.rename(reverted.data)
         reverted.start()
@@ -108,8 +106,7 @@ def test_founders_that_were_all_reverted_elect_nobody(tmp_path: Path) -> None:
             node.start()
             cluster.wait_member(node)
         cluster.wait_quiet_log()
-        for node in founders:
-            node.kill()
+        kill_together(*founders)
         for node, copy in zip(founders, copies, strict=True):
             shutil.rmtree(node.data)
             copy.rename(node.data)

@@ -208,5 +208,6 @@ def test_a_stopping_leader_passes_over_a_peer_that_has_just_stopped(tmp_path: Pa
         leader = cluster.leader()
         stopped = cluster.followers()[0]
         assert stopped.terminate() == 0
-        assert leader.terminate() == 0
+        leader.send(signal.SIGTERM)  # its successor has no majority, and would notice that late
+        assert leader.wait() == 0
         assert "transferred leadership to node" in leader.log
