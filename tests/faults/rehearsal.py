@@ -4,7 +4,7 @@
     python tests/faults rehearsal [--minutes 40] [--seed 0]
 
 Nodes and programs run from an installed wheel, on hosts that are network namespaces. The cluster
-starts as release d4f4c14a, and is upgraded, secured and divided into groups. Then all incidents
+starts as release 0.3.0, and is upgraded, secured and divided into groups. Then all incidents
 happen in the seed's order, and again until the time is over. The operator uses only commands that
 the manual shows. In the last third no process ends, so that its memory can be judged.
 
@@ -36,7 +36,7 @@ from support import ROOT
 from support.installation import differences, install_wheel, package_in
 from support.releases import release_environ
 
-FIRST_RELEASE = "d4f4c14a"
+FIRST_RELEASE = "4e41465d"  # 0.3.0
 GENTLE = {"partition": 4, "pause": 3, "moves": 3, "full_disk": 1, "new_certificates": 1}
 GENTLE |= {"mistaken_delete": 1}
 """The incidents that end no process, with their weights."""

@@ -28,7 +28,7 @@ def wait_for_work(site: Site, without: Iterable[str] = (), edition: int = 0) -> 
     due: set[object] = {(team, chore) for team in TEAMS for chore in chores}
     begin, raised, shown = time.monotonic(), set[str](), set[tuple[int, str]]()
     due |= set() if edition else {("shop", "kazoo")}
-    if not (edition or site.release):  # d4f4c14a has no feeds
+    if not edition:
         due |= {("feed", it.process.pid) for it in site.programs if it.name.endswith("app")}
 
     def is_done() -> bool:

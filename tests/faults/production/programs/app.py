@@ -1,4 +1,4 @@
-"""A team's application. It connects by QUORATE_SERVERS, and also runs on release ``d4f4c14a``.
+"""A team's application. It connects by QUORATE_SERVERS, and also runs on release 0.3.0.
 
 python app.py set-up      creates the team's znodes
 python app.py run RATE    does each chore RATE times a second, until SIGTERM
@@ -218,7 +218,7 @@ async def run(rate):
         for name in CHORES:
             tasks.create_task(repeat(getattr(chores, name)))
         endless = [tasks.create_task(repeat(chores.lead))]
-        endless += [tasks.create_task(follow(client))] if hasattr(client, "feed") else []
+        endless.append(tasks.create_task(follow(client)))
         try:
             await asyncio.to_thread(keep_transferring, rate, ended)
         finally:
