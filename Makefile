@@ -4,7 +4,7 @@
 #   PYTHON=python3.15    which Python to make .venv from (default: the quickest one here)
 #   COMPILE=no           compile nothing beside the first cluster
 #   ARGS='--nodes 5'     further arguments for `quorate up`
-#   TESTS='-k lock'      further arguments for pytest
+#   TESTS='-k lock'      further arguments for pytest, such as --few-seeds, --share 2/5, --minutes
 #   ARGS='--quick'       further arguments for `make bench`
 #   DOCS_PORT=8080       the port of `make docs-serve` (default: 8000)
 
@@ -18,7 +18,7 @@ QUICK := -o testpaths='tests/unit tests/consensus' \
 	--ignore tests/unit/property --ignore tests/unit/simulation
 
 .PHONY: help up docs docs-serve compiled wheel quick test test-long lint types unit process \
-	conformance second-python applications browser kubernetes generated acceptance bench bench-peers \
+	conformance applications browser kubernetes generated acceptance bench bench-peers \
 	promtool clean
 .DELETE_ON_ERROR:
 
@@ -39,7 +39,6 @@ help:
 	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests"
 	@echo "make browser       install Debian's Chromium and npm for the tests of the HTML pages"
 	@echo "make kubernetes    install Helm and the Kubernetes control plane for the tests of the chart"
-	@echo "make second-python set up Python 3.14 for the tests of replicas on two Pythons"
 	@echo "make generated     write the blocking client, generated pages and manifests again"
 	@echo "make promtool      fetch what checks the alert rules (Debian, Ubuntu; 19 MB)"
 	@echo "make bench         quorate beside ZooKeeper, etcd and Redis on this machine, in ten minutes"
@@ -139,14 +138,6 @@ process: $(VENV)/.conformance compiled
 
 conformance: $(VENV)/.conformance compiled
 	$(BIN)/pytest -q -n auto -m conformance $(TESTS)
-
-# Replicas must agree while their nodes change Python. The sources also run on 3.14, for Pyodide.
-second-python: $(VENV)/second-python/.done
-
-$(VENV)/second-python/.done: pyproject.toml | $(VENV)/.run
-	python3.14 -m venv --clear --without-pip $(@D)
-	$(BIN)/python -m pip --python $(@D)/bin/python install --quiet --upgrade msgspec attrs
-	@touch $@
 
 # Only the one program out of Debian's package: installing that would start a service, and bring
 # fonts and scripts. Tests that need promtool are skipped where it is not.

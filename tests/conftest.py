@@ -27,7 +27,10 @@ sys.dont_write_bytecode = False
 
 pytest_plugins = [
     "support.tiers",
+    "support.shares",
+    "support.order",
     "support.alone",
+    "support.minutes",
     "support.failures",
     "support.forking",
     "support.hints",

@@ -20,6 +20,7 @@ def needs_kazoo_tests() -> None:
 
 
 @pytest.mark.conformance
+@pytest.mark.lasts(seconds=60)
 @pytest.mark.timeout(kazoo_suite.SECONDS_MAX + 60)
 @pytest.mark.parametrize("part", kazoo_suite.PARTS)
 def test_zk_12_kazoo_own_suite_passes(part: str, tmp_path: Path) -> None:

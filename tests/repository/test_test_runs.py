@@ -1,4 +1,4 @@
-"""What a run of the tests relies on: tiers, ports, and the evidence of a failure."""
+"""What a run of the tests relies on: tiers, shares, ports, and the evidence of a failure."""
 
 import os
 import re
@@ -64,11 +64,38 @@ def test_it(name):
     note(f"end {name}")
 """
 
+SHARED = """
+import pytest
+@pytest.fixture(scope="module")
+def costly(): ...
+def test_virtual(): ...
+@pytest.mark.process
+@pytest.mark.parametrize("case", "abc")
+def test_together(costly, case): ...
+@pytest.mark.process
+@pytest.mark.parametrize("case", "abcdefghi")
+def test_apart(case): ...
+@pytest.mark.process
+@pytest.mark.lasts(seconds=60)
+def test_slow(): ...
+"""
+
+SPREAD = """
+import pytest, time
+@pytest.mark.parametrize("case", range(7))
+def test_virtual(case): time.sleep(0.2)
+@pytest.mark.process
+@pytest.mark.lasts(seconds=60)
+@pytest.mark.parametrize("case", range(2))
+def test_slow(case): time.sleep(0.2)
+"""
+
 
 def run_pytest(directory, text, *arguments):
     (directory / "test_it.py").write_text(text)
     (directory / "pytest.ini").write_text("[pytest]\n")
     command = [sys.executable, "-m", "pytest", "-q", "-p", "support.tiers"]
+    command += ["-p", "support.shares", "-p", "support.order", "-p", "support.minutes"]
     command += ["-p", "support.failures", f"--basetemp={directory / 'tmp'}", *arguments]
     done = subprocess.run(
         command, cwd=directory, env=ENVIRONMENT, capture_output=True, text=True, check=False
@@ -120,6 +147,31 @@ def test_few_seeds_leaves_out_only_the_rest_of_sweeps(tmp_path):
     listed = run_pytest(tmp_path, TIERED, "--co", "--few-seeds")
     assert re.findall(r"test_sweep\[(\d)\]", listed) == ["0"]
     assert "(5 deselected)" in listed
+
+
+@pytest.mark.long
+def test_the_shares_run_every_real_test_once_and_take_equally_long(tmp_path):
+    """Each has the tests in virtual time and those of releases; a module's fixture is made once."""
+    (released := tmp_path / "tests" / "released").mkdir(parents=True)
+    (released / "test_old.py").write_text(
+        "import pytest\n@pytest.mark.process\ndef test_old(): ..."
+    )
+    listings = [run_pytest(tmp_path, SHARED, "--co", f"--share={number}/3") for number in (1, 2, 3)]
+    shares = [set(re.findall(r"(?m)^\S+::test_(\S+)$", listing)) for listing in listings]
+    assert set.intersection(*shares) == {"virtual", "old"}
+    slow, mixed, apart = (share - {"virtual", "old"} for share in shares)
+    assert slow == {"slow"}
+    assert {"together[a]", "together[b]", "together[c]"} < mixed
+    assert (len(mixed), len(apart), len(mixed | apart)) == (6, 6, 12)
+
+
+@pytest.mark.long
+def test_slow_tests_begin_at_once_and_the_run_names_its_minutes(tmp_path):
+    """They stand last in their file; one worker is left for the tests in virtual time."""
+    printed = run_pytest(tmp_path, SPREAD, "-vv", "-n", "3", "--dist=worksteal", "--minutes")
+    ended = re.findall(r"\[(gw\d)\].* PASSED test_it.py::test_(\w+)", printed)
+    assert sorted(dict(reversed(ended)).values()) == ["slow", "slow", "virtual"]
+    assert re.search(r"(?m)^ +9 +\d\.\d +\d\.\d  in all$", printed)
 
 
 def test_totals_that_are_too_low_fail(totals):

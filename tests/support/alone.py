@@ -2,11 +2,11 @@
 
 It is for tests that keep several nodes busy and judge them in real time. Beside other tests the
 nodes get a fraction of a core each, and the outcome says how fast the machine is.
-These tests run first and in a row, because cores idle each time that the workers must all pause.
-Tests with a time limit of their own come next: at the end of a run, cores would idle beside them.
+``order.py`` puts these tests first.
 """
 
 import fcntl
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -14,15 +14,11 @@ from pathlib import Path
 import pytest
 
 _HELD = pytest.StashKey[ExitStack]()
+_HAS_BEGUN = pytest.StashKey[bool]()
 
 
 def _is_alone(item: pytest.Item | None) -> bool:
     return bool(item and item.get_closest_marker("alone"))
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: (not _is_alone(item), not item.get_closest_marker("timeout")))
 
 
 # First, so that the wait does not count towards the test's time limit.
@@ -30,6 +26,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[object]:
     if not hasattr(item.config, "workerinput"):
         return (yield)
+    if _HAS_BEGUN not in item.config.stash:
+        item.config.stash[_HAS_BEGUN] = True
+        if _is_alone(item.session.items[0]) and not _is_alone(item):
+            time.sleep(1)  # or that test, and so all workers, might wait for the end of a slow one
     with ExitStack() as held:
         held.enter_context(item.stash.get(_HELD, None) or _cores_for(item))
         result = yield

@@ -61,6 +61,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return True if "long" in marks or (marks & REAL_TIME and "short" not in text.lower()) else None
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     tier, few_seeds = config.getoption("--tier"), config.getoption("--few-seeds")
     wanted, others = [], []
@@ -132,12 +133,17 @@ def totals(pytestconfig: pytest.Config) -> Callable[..., Counter[str]]:
     return add_up
 
 
+def is_real(item: pytest.Item) -> bool:
+    """Whether it runs real processes in real time."""
+    return any(mark.name in REAL_TIME for mark in item.iter_markers())
+
+
 def tiers_of(item: pytest.Item) -> set[str]:
     """The tiers that run this test; never none."""
     marks = {mark.name for mark in item.iter_markers()}
     if "long" in marks or _is_late_in_a_sweep(item):
         return {"long"}
-    if marks & REAL_TIME:
+    if is_real(item):
         return {"short", "long"} if "short" in marks else {"long"}
     return {"short"}
 

@@ -23,6 +23,7 @@ from support.services import QUICK_JVM
 pytestmark = [
     pytest.mark.process,
     pytest.mark.execs,
+    pytest.mark.lasts(seconds=25),
     pytest.mark.skipif(shutil.which("cc") is None, reason="no C compiler here: apt install gcc"),
 ]
 

@@ -12,6 +12,7 @@ from support.machines import Machines
 
 pytestmark = [
     pytest.mark.process,
+    pytest.mark.lasts(seconds=25),
     pytest.mark.skipif(sys.platform != "linux", reason="needs several loopback hosts"),
 ]
 

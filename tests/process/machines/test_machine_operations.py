@@ -24,6 +24,7 @@ from support.signals import send_signal
 
 pytestmark = [
     pytest.mark.process,
+    pytest.mark.lasts(seconds=25),
     pytest.mark.skipif(sys.platform != "linux", reason="needs several loopback hosts"),
 ]
 

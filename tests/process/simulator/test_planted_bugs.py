@@ -21,11 +21,9 @@ CORRECT["Bank"] = load_machine_test(f"{BANK}:BANK")
 KINDS = [planted_classes.Paid, planted_classes.Cancelled]
 
 
-@pytest.fixture(scope="module", autouse=True)
-def elsewhere(tmp_path_factory):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(tmp_path_factory.mktemp("planted"))
-        yield
+@pytest.fixture(autouse=True)
+def elsewhere(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
 
 
 @pytest.mark.parametrize("name", PLANTED)
