@@ -10,6 +10,7 @@ from quorate.protocol.zookeeper import TTL_OWNER, OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication import timekeeper
 from quorate.replication.log_clock import LogClock
+from quorate.replication.log_state import LEVEL_MIN
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.tree.tree import Tree
@@ -19,10 +20,12 @@ from support.virtual_client import Client
 DAY_MS = 86_400_000
 TTL_MS = 3_000
 BOUND_US = 30_000_000
+OLD, NEW = LEVEL_MIN, LEVEL_MIN + 1
+"""The levels of two releases."""
 SETTINGS = ServerSettings(replica=ReplicaSettings(digest_interval=8))
 
 
-def started(nodes, level=1):
+def started(nodes, level=LEVEL_MIN):
     ensemble = SimulatedEnsemble(5, nodes=nodes, settings=with_level(level))
     ensemble.start()
     ensemble.run_until(lambda: ensemble.leader() != 0)
@@ -32,7 +35,9 @@ def started(nodes, level=1):
 
 def with_level(level):
     """Settings of a release that can apply this feature level."""
-    return replace(SETTINGS, replica=replace(SETTINGS.replica, level_max=level))
+    return replace(
+        SETTINGS, replica=replace(SETTINGS.replica, level_max=level, level_offered=level)
+    )
 
 
 def date_error_ms(ensemble, client, path):
@@ -93,7 +98,7 @@ def test_after_a_leaders_wrong_clock_all_is_well_again(nodes, wrong_us):
 
 
 def counts_by_the_wall_clock(self, now_ms, wall_ms, applied_ms):
-    """As it was: the time of entries is the leader's clock, or the last time if that is later."""
+    """The time of entries is the leader's clock, or the last time if that is later."""
     self.now_ms, self.wall_ms = now_ms, wall_ms
     self.time_ms = max(wall_ms, applied_ms)
 
@@ -153,72 +158,23 @@ def write_some(ensemble, name):
 @pytest.mark.long
 def test_the_level_rises_with_the_last_upgrade_and_can_be_taken_back_until_then():
     """One node after the other, in any order, with writes and comparisons of digests between."""
-    ensemble = started(3, level=0)
-    steps = [(1, 1), (3, 1), (1, 0), (2, 1), (1, 0), (3, 0), (3, 1), (1, 1)]
+    ensemble = started(3)
+    steps = [(1, NEW), (3, NEW), (1, OLD), (2, NEW), (1, OLD), (3, OLD), (3, NEW), (1, NEW)]
     for count, (node, level) in enumerate(steps):
-        assert levels(ensemble) == [0, 0, 0]
+        assert levels(ensemble) == [OLD] * 3
         write_some(ensemble, b"step-%d" % count)
         change_release(ensemble, node, level)
-    assert levels(ensemble) == [1, 1, 1]
+    assert levels(ensemble) == [NEW] * 3
     write_some(ensemble, b"after")
     for host in ensemble.hosts.values():
         assert host.core.status()["digest_agreed_index"] > host.core.status()["applied_index"] - 30
     assert len({host.core.replica.digest() for host in ensemble.hosts.values()}) == 1
 
 
-def lifetime_across_a_step_ms(afterwards):
-    """At level 0 the log's time steps a day ahead, while a TTL of 40 s runs."""
-    ensemble = started(3, level=0)
-    client = Client(ensemble, ensemble.leader()).ready()
-    client.call(create(b"/t", b"", 5, opcode=OpCode.CREATE_TTL, ttl_ms=40_000))
-    begin_us = ensemble.world.now_us
-    for host in ensemble.hosts.values():
-        host.clock.jump(DAY_MS)
-    ensemble.world.run(15_000_000)
-    write_some(ensemble, b"after-the-step")
-    afterwards(ensemble)
-    trees = [host.core.service.tree for host in ensemble.hosts.values()]
-    assert all(tree.time_ms > WALL_ORIGIN_MS + DAY_MS for tree in trees)
-    ensemble.run_until(lambda: not any(tree.has_ttl() for tree in trees), 2 * BOUND_US)
-    return (ensemble.world.now_us - begin_us) // 1000
-
-
-def restart_all(ensemble, level=0):
-    ensemble.settings = with_level(level)
-    for node in ensemble.hosts:
-        ensemble.crash(node)
-    for node in ensemble.hosts:
-        ensemble.restart(node)
-    ensemble.run_until(lambda: ensemble.leader() != 0 and levels(ensemble) == [level] * 3)
-    ensemble.world.run(1_000_000)
-
-
-def upgrade_and_start_from_snapshots(ensemble):
-    restart_all(ensemble, 1)
-    for host in ensemble.hosts.values():
-        host.core.ask_for_snapshot()
-    ensemble.world.run(3_000_000)
-    restart_all(ensemble, 1)
-
-
-@pytest.mark.parametrize(
-    "afterwards", [lambda _: None, restart_all, upgrade_and_start_from_snapshots]
-)
-def test_a_step_of_the_time_at_level_0_ends_no_ttl(afterwards):
-    """Neither under the leader that made the step, nor under a later one, at any level."""
-    assert lifetime_across_a_step_ms(afterwards) >= 40_000
-
-
-def test_a_leader_that_trusts_a_stepped_time_ends_a_ttl_early(monkeypatch):
-    """So the test above can fail."""
-    monkeypatch.setattr(timekeeper.Timekeeper, "steady_ms", lambda *_: 0)
-    assert lifetime_across_a_step_ms(lambda _: None) < 40_000
-
-
 @pytest.mark.parametrize("with_snapshot", [False, True])
 def test_after_that_an_older_release_refuses_to_start(with_snapshot):
     """It finds the level in its log, or in its snapshot, and names the release it needs."""
-    ensemble = started(3)
+    ensemble = started(3, NEW)
     write_some(ensemble, b"some")
     host = ensemble.hosts[2]
     if with_snapshot:
@@ -227,10 +183,10 @@ def test_after_that_an_older_release_refuses_to_start(with_snapshot):
         assert host.core.status()["snapshots_saved"] == 1
     host.is_harmed = True  # a node that refuses to start is a violation otherwise
     ensemble.crash(2)
-    ensemble.settings = with_level(0)
+    ensemble.settings = with_level(OLD)
     ensemble.restart(2)
-    assert "feature level is 1" in host.retired
-    assert "can apply 0 at most" in host.retired
+    assert f"feature level is {NEW}" in host.retired
+    assert f"can apply {OLD} at most" in host.retired
     write_some(ensemble, b"without-it")
 
 
@@ -241,6 +197,6 @@ def test_a_level_that_one_member_cannot_apply_stops_it(monkeypatch):
         return max(*values) if default else min(values)
 
     monkeypatch.setattr(timekeeper, "min", highest_of_levels, raising=False)
-    ensemble = started(3, level=0)
+    ensemble = started(3)
     with pytest.raises(ReleaseTooOld):
-        change_release(ensemble, 1, 1)
+        change_release(ensemble, 1, NEW)

@@ -7,7 +7,6 @@ from quorate.consensus.engine import DiskSpace, TransferLeadership
 from quorate.consensus.registry import ENGINES
 from quorate.protocol.zookeeper_client import create
 from quorate.replication.controls import LinkClosed, LinkOpened
-from quorate.replication.log_state import LEVEL_MAX
 from quorate.service.server import ServerSettings
 from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import started
@@ -80,7 +79,7 @@ def test_the_write_is_lost_without_the_rule():
 
 @catches(MUTANT)
 def test_a_note_that_is_due_with_the_request_is_committed():
-    """The first note raises the feature level; here each tick shares a turn with a transfer."""
+    """A note corrects the date; here each tick shares a turn with a transfer."""
     ensemble, leader = with_leader("raft")
     replica, target = ensemble.hosts[leader].replica, leader % 3 + 1
     tick, state = replica.tick, replica.engine.state
@@ -92,10 +91,12 @@ def test_a_note_that_is_due_with_the_request_is_committed():
         state.leading.transfer.target = 0
 
     replica.tick = tick_in_a_transfer
-    ensemble.world.run(2 * SECOND)
-    assert replica.log_state.level == 0
+    for host in ensemble.hosts.values():
+        host.clock.jump(60_000)
+    ensemble.world.run(15 * SECOND)
+    assert replica.log_state.offset_ms == 0
     replica.tick = tick
-    ensemble.run_until(lambda: replica.log_state.level == LEVEL_MAX)
+    ensemble.run_until(lambda: replica.log_state.offset_ms > 50_000)
 
 
 def test_sessions_expire_although_the_preferred_member_declines_every_transfer():

@@ -240,6 +240,8 @@ async def test_bursts_change_nobody_s_health(cluster):
 async def test_a_node_that_starts_far_behind_is_never_ready_before_it_has_caught_up(cluster):
     """Patience is only for a node that was healthy; the number of entries does not matter."""
     node = await follower(cluster)
+    node.call(lambda server: server.ask_for_snapshot())  # so it has a state to serve at its start
+    await until(lambda: node.replica.statistics().snapshots_saved)
     await need_snapshot(cluster, node)
     await always(5, node.core.why_not_ready)
     assert node.core.is_serving()

@@ -107,6 +107,7 @@ def test_a_removed_server_serves_nobody_and_says_what_it_is():
     server = ensemble.hosts[gone].core
     ensemble.run_until(lambda: server.status()["standing"] == "removed")
     assert not server.is_serving()
+    ensemble.world.run(100_000)  # it may learn of the change before that is committed
     status = ensemble.hosts[leader].core.status()
     assert status["voters"] == sorted({1, 2, 3} - {gone})
     assert (status["failures_tolerated"], status["change_under_way"]) == (0, "")

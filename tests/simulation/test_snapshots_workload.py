@@ -77,7 +77,7 @@ def test_the_wait_grows_for_a_slow_group_and_shrinks_again():
 
 @pytest.mark.parametrize(
     ("fault", "words"),
-    [("slow-disk 1 300", "group 2 is slow"), ("crash 1", "group 2")],
+    [("slow-disk 1 600", "group 2 is slow"), ("crash 1", "group 2")],
 )
 def test_a_timeout_names_the_group(fault, words):
     """One that is too slow for any window, or down."""

@@ -12,7 +12,6 @@ import pytest
 
 import quorate
 from quorate.node.clock import CLOCK_VARIABLE
-from quorate.node.versions import LEVEL_VARIABLE
 from quorate.replication.log_clock import HOLD_MS
 from quorate.replication.timekeeper import ASK_EVERY_MS
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
@@ -105,11 +104,10 @@ def test_after_a_leaders_wrong_clock_all_is_well_again(
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_log_that_is_400_days_ahead_heals(tmp_path: Path, size: int) -> None:
-    """Written while the time of entries was the date, and then upgraded, or restored."""
+    """All clocks were wrong when the cluster was founded, and are right at its next start."""
     with with_clocks(SteadyCluster(tmp_path, size)) as cluster:
         for node in cluster.nodes.values():
             set_clock(node, 400 * DAY_MS)
-            node.environ[LEVEL_VARIABLE] = "0"
         cluster.start()
         with quorate.connect_sync(cluster.servers) as client:
             assert date_error_ms(client, "/poisoned") > 399 * DAY_MS
@@ -117,9 +115,8 @@ def test_a_log_that_is_400_days_ahead_heals(tmp_path: Path, size: int) -> None:
         for node in cluster.nodes.values():
             assert node.terminate() == 0
             set_clock(node, 0)
-            del node.environ[LEVEL_VARIABLE]
         cluster.start()
-        upgraded = time.monotonic()
+        restarted = time.monotonic()
         with quorate.connect_sync(cluster.servers) as client:
             wait_until(
                 lambda: date_error_ms(client, f"/after-{time.monotonic_ns()}") < 1_000,
@@ -127,5 +124,5 @@ def test_a_log_that_is_400_days_ahead_heals(tmp_path: Path, size: int) -> None:
                 "new znodes carry the right date",
             )
             wait_until(lambda: not client.exists("/short"), BOUND_SECONDS, "/short is gone")
-            print(f"all is well {time.monotonic() - upgraded:.1f} s after the upgrade")
+            print(f"all is well {time.monotonic() - restarted:.1f} s after the start")
             assert client.get("/poisoned").stat.ctime > (time.time() * 1000 + 399 * DAY_MS)

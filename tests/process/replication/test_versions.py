@@ -17,7 +17,7 @@ from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 NEWEST = PEER_PROTOCOL_VERSION
-TOO_OLD = "the cluster feature level is 1, and the release of this node can apply 0 at most"
+TOO_OLD = "the cluster feature level is 3, and the release of this node can apply 2 at most"
 
 
 @pytest.mark.parametrize("oldest", range(PEER_PROTOCOL_VERSION_MIN, NEWEST + 1))
@@ -112,36 +112,17 @@ def level_of(node: Node) -> int:
     return int((node.status() or {"feature_level": -1})["feature_level"])
 
 
-def test_the_feature_level_rises_with_the_last_upgrade(tmp_path: Path) -> None:
-    """Until then every node may go back; afterwards an older release refuses to start."""
+def test_a_node_of_an_older_release_refuses_its_directory(tmp_path: Path) -> None:
+    """It names the release that it needs, and the others go on."""
     with SteadyCluster(tmp_path) as cluster:
-        for node in cluster.nodes.values():
-            node.environ = {LEVEL_VARIABLE: "0"}
         cluster.start()
+        assert [level_of(node) for node in cluster.nodes.values()] == [LEVEL_MAX] * 3
+        change_release(cluster.nodes[2], LEVEL_MAX - 1)
+        assert cluster.nodes[2].wait() == EXIT_DIRECTORY
+        assert TOO_OLD in cluster.nodes[2].log
         with client(cluster.servers) as kazoo:
-            kazoo.create("/step", b"")
-            for number, level in ((1, 1), (2, 1), (1, 0), (3, 1)):
-                change_release(cluster.nodes[number], level)
-                cluster.wait_serving()
-                kazoo.retry(kazoo.set, "/step", b"%d" % number)
-            wait_until(
-                lambda: (cluster.leader().status() or {}).get("feature_level_held_back_by") == [1],
-                PATIENCE,
-                "the leader says who holds the level back",
-            )
-            assert [level_of(node) for node in cluster.nodes.values()] == [0, 0, 0]
-            change_release(cluster.nodes[1], 1)
-            wait_until(
-                lambda: [level_of(node) for node in cluster.nodes.values()] == [1, 1, 1],
-                PATIENCE,
-                "the level is 1 everywhere",
-            )
-            kazoo.retry(kazoo.set, "/step", b"after")
-            change_release(cluster.nodes[2], 0)
-            assert cluster.nodes[2].wait() == EXIT_DIRECTORY
-            assert TOO_OLD in cluster.nodes[2].log
-            kazoo.retry(kazoo.set, "/step", b"without it")
-        change_release(cluster.nodes[2], 1)
+            kazoo.retry(kazoo.ensure_path, "/without-it")
+        change_release(cluster.nodes[2], LEVEL_MAX)
         cluster.wait_serving()
 
 
@@ -149,10 +130,9 @@ def test_a_node_of_an_older_release_cannot_join(tmp_path: Path) -> None:
     """It is told which release it needs, and its directory stays empty."""
     with SteadyCluster(tmp_path, 1) as cluster:
         cluster.start()
-        wait_until(lambda: level_of(cluster.nodes[1]) == LEVEL_MAX, PATIENCE, "the level rose")
         old = cluster.newcomer(2)
         change_release(old, LEVEL_MAX - 1)
         assert old.wait() == EXIT_SETTINGS
-        assert f"node 1 refuses: the cluster feature level is {LEVEL_MAX}" in old.log
+        assert "node 1 refuses: the release of node 2 is older than 0.3.0" in old.log
         change_release(old, LEVEL_MAX)
         cluster.wait_member(old)

@@ -5,7 +5,6 @@ import signal
 import socket
 import struct
 import subprocess
-import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -13,7 +12,7 @@ from typing import Any
 import pytest
 
 import quorate
-from support.harness import HOST, PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
+from support.harness import HOST, Cluster, Node, SteadyCluster, run_quorate
 
 pytestmark = pytest.mark.process
 
@@ -123,40 +122,20 @@ def test_fences_rise_across_two_restores_of_one_backup_and_a_recovery(tmp_path: 
     assert fences[-1] < 2**53
 
 
-NO_SNAPSHOTS = """
-from quorate.node.disk.snapshot_thread import SnapshotThread
-from quorate.cli.main import main
-SnapshotThread.save = lambda *_: None
-main()
-"""
-
-
-def identity_versions(cluster: Cluster) -> set[int]:
-    """Earlier releases open 2 and 3."""
-    files = (file for node in cluster.nodes.values() for file in node.data.glob("identity*.q"))
-    return {int.from_bytes(file.read_bytes()[8:12]) for file in files}
-
-
-def test_earlier_releases_are_kept_out_until_a_snapshot_holds_the_floor(tmp_path: Path) -> None:
-    """Also if all nodes crash between the floor and its snapshot; the zxid still jumps once."""
+def test_the_zxid_jumps_once_although_all_nodes_crash_after_the_floor(tmp_path: Path) -> None:
+    """No snapshot has the floor yet, so the next start replays it."""
     backup = tmp_path / "backup"
-    with Cluster(tmp_path / "old", size=1, options=("--feature-level-max", "1")) as old:
+    with Cluster(tmp_path / "old", size=1) as old:
         old.start()
         session = handshake(old.nodes[1], (0, bytes(16)))
         assert save(backup, [old.nodes[1]]).returncode == 0
         lost = fence(old.nodes[1])
-    with SteadyCluster(tmp_path / "new", options=("--feature-level-max", "1")) as new:
-        node, program = new.nodes[1], new.nodes[1].program
-        for each in new.nodes.values():
-            each.program = [sys.executable, "-c", NO_SNAPSHOTS]
+    with SteadyCluster(tmp_path / "new") as new:
+        node = new.nodes[1]
         refill(new, "snapshot", "restore", str(backup), "--data")
         first = fence(node)
         assert node.terminate() == 0
         new.kill_all()
-        assert identity_versions(new) == {5}
-        for each in new.nodes.values():
-            each.program = program
         new.start()
         assert lost < first < fence(node) < first + 100
         assert handshake(node, session, lost)[0] == 0
-        wait_until(lambda: identity_versions(new) == {3}, PATIENCE, "the snapshots are saved")

@@ -8,7 +8,6 @@ import pytest
 from quorate.storage.recovery import segment_name
 from support.harness import PATIENCE, Node, SteadyCluster, run_quorate, wait_until
 from support.kazoo_client import client
-from support.releases import release_environ
 
 pytestmark = pytest.mark.process
 
@@ -53,19 +52,3 @@ def test_the_operator_sees_what_the_archive_covers_and_when_it_fails(tmp_path):
         witness.start()
         witness.wait_logged("is a witness now")
         wait_until(lambda: "log_archive" not in witness.status(), PATIENCE, "it has none")
-
-
-@pytest.mark.parametrize("release", ["adf6ff7", "7f81bcd", "d4f4c14a"])
-def test_an_earlier_release_ignores_the_archive(tmp_path, release):
-    """It starts beside the folder, and the inspection finds nothing wrong."""
-    with SteadyCluster(tmp_path, 1, [*OPTIONS, "--feature-level-max", "0"], 1) as cluster:
-        node = cluster.nodes[1]
-        node.start()
-        cluster.wait_serving()
-        write_until(node, lambda: archive(node)["bytes"], "it archives")
-        node.terminate()
-        assert run_quorate("log", "verify", str(node.data)).returncode == 0
-        node.options, node.environ = SMALL, release_environ(release)
-        node.start()
-        cluster.wait_serving()
-        write_until(node, lambda: True, "it takes writes")

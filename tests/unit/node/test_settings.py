@@ -68,6 +68,7 @@ def test_cluster_as_text_or_as_table(tmp_path: Path) -> None:
         ({}, {}, '[cluster]\n1 = "nowhere"', "cluster: 'nowhere' is not HOST:PORT"),
         ({"id": "3", "cluster": "1=a:1,2=b:2"}, {}, "", "--cluster names only 1, 2"),
         ({"heartbeat": "400ms"}, {}, "", "at most a third"),
+        ({"feature_level_max": "2"}, {}, "", "serves only from level 3: remove the setting"),
         ({"admin_listen": "127.0.0.1:2181"}, {}, "", "are both 127.0.0.1:2181"),
         ({"log_level": "loud"}, {}, "", "choose one of debug"),
         ({"super_digest": "root"}, {}, "", "super:<base64"),

@@ -200,20 +200,19 @@ def call(cls, path, name, *arguments):
     return wire.Part(request.opcode, request.body)
 
 
-def with_objects(cls, level):
-    trio = Capped(levels=(level,) * 3, classes=[cls])
+def with_objects(cls):
+    trio = Capped(classes=[cls])
     trio.pass_ms(2_400)
     return trio
 
 
-@pytest.mark.parametrize("level", [1, 2])
-def test_objects_count_between_audits_and_can_be_drained(level):
+def test_objects_count_between_audits_and_can_be_drained():
     """A producer stops at the cap; consumers go on even far above it."""
-    trio, puts = with_objects(Queue, level), 0
+    trio, puts = with_objects(Queue), 0
     while trio.send(call(Queue, b"/q", "put", bytes(5_000))) == [0]:
         puts += 1
     assert 0.9 * CAP < 12 * 5_000 * puts <= CAP
-    trio.servers[1].control(SetLimits(level, CAP // 100))
+    trio.servers[1].control(SetLimits(LEVEL_MAX, CAP // 100))
     trio.pass_ms(2_400)
     assert trio.send(call(Queue, b"/q", "put", b"")) == [FULL]
     for job in range(1, puts + 1):
@@ -224,10 +223,9 @@ def test_objects_count_between_audits_and_can_be_drained(level):
     check_state(state)
 
 
-@pytest.mark.parametrize("level", [1, 2])
-def test_overwrites_are_not_refused(level):
+def test_overwrites_are_not_refused():
     """Their bytes are many times the cap, one by one and in a pipeline, but they add nothing."""
-    trio = with_objects(KeyValue, level)
+    trio = with_objects(KeyValue)
     write = call(KeyValue, b"/kv", "set", "key", bytes(10_000))
     assert [trio.send(write) for _ in range(30)] == [[0]] * 30
     assert trio.send(*[write] * 50, is_one_chunk=False) == [0] * 50

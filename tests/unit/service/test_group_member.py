@@ -47,8 +47,8 @@ class Servers(Trio):
 
 def test_a_group_serves_once_its_leader_has_founded_it(monkeypatch):
     """Until then it gives no session, and says why."""
-    servers = Servers()
     monkeypatch.setattr(GroupMember, "founding", lambda *_: None)
+    servers = Servers()
     servers.pass_ms(1_500)
     servers.connect(3)
     servers.pass_ms(100)
@@ -72,8 +72,9 @@ def test_a_group_serves_once_its_leader_has_founded_it(monkeypatch):
         assert len(server.service.tree.sessions) == 3
 
 
-def test_a_node_whose_settings_contradict_its_tree_says_so():
+def test_a_node_whose_settings_contradict_its_tree_says_so(monkeypatch):
     """It is not ready, and a later founding changes nothing."""
+    monkeypatch.setattr(GroupMember, "founding", lambda *_: None)
     servers = Servers()
     for number in (1, 2):
         servers.first.service.submissions.add_run(Found(number, 2, b"ours"))
