@@ -31,7 +31,9 @@ from quorate.protocol import job_record
 from quorate.protocol.handshake import encode_connect
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
-from quorate.replication.log_state import LogState
+from quorate.replication.log_state import LEVEL_MAX, LogState
+from quorate.replication.restore_wait import RestoreWait
+from quorate.replication.zxid_floor import BLIND_STEP
 from quorate.service.limits import data_cap
 from quorate.service.restore_gap import RestoreGap
 from quorate.service.server import CoordinationServer
@@ -103,11 +105,7 @@ def test_no_lock_is_granted_while_an_old_holder_is_sure(way):
 
 @restored(nodes=3)
 async def test_neither_a_new_leader_nor_a_clock_changes_the_wait(cluster, ann):
-<<<<<<< HEAD
     """Every node shows the rest of it."""
-=======
-    """Every node shows the rest."""
->>>>>>> 7aed6750 (Test the replica and the clocks from level 3 on)
     await back_up(cluster)
     began = await restore(cluster)
     async with cluster.connect() as bob:
@@ -134,11 +132,7 @@ def forgets_the_wait_in_a_snapshot(patches):
 @catches(forgets_the_wait_in_a_snapshot)
 @restored()
 async def test_the_wait_outlasts_a_restart(cluster, ann):
-<<<<<<< HEAD
     """Once it is over, a restart waits no more."""
-=======
-    """After the wait, a restart waits no more."""
->>>>>>> 7aed6750 (Test the replica and the clocks from level 3 on)
     await back_up(cluster)
     began = await restore(cluster)
     async with cluster.connect() as bob:
@@ -358,7 +352,6 @@ async def test_the_numbers_of_shipped_classes_rise_across_two_restores(cluster, 
             assert len({node.replica.digest() for node in cluster.nodes()}) == 1
 
 
-<<<<<<< HEAD
 def keeps_its_own_floor(patches):
     patches.put(RestoreWait, "agree_on_floor", lambda *_: None)
 
@@ -396,8 +389,6 @@ def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(monkeypatch):
     scenario()
 
 
-=======
->>>>>>> 7aed6750 (Test the replica and the clocks from level 3 on)
 @catches(keeps_the_counters_of_the_backup)
 @restored(objects=SHIPPED)
 async def test_a_receipt_or_a_revision_of_the_gap_is_refused(cluster, ann):

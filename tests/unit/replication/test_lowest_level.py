@@ -7,9 +7,7 @@ from quorate.consensus.entry import EntryKind
 from quorate.protocol import zookeeper_client as wire
 from quorate.replication import replica as replica_module
 from quorate.replication.batch import encode_note, note_in
-from quorate.replication.incarnations import before_era_after
 from quorate.replication.log_state import LEVEL_MIN, level_note
-from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.snapshots import split_header
 from quorate.replication.timekeeper import Timekeeper
 from support.fake_engine import Bench
@@ -93,26 +91,3 @@ def test_followers_of_a_leader_that_holds_the_level_serve_once_another_node_lead
     pass_ticks(trio)
     assert all(server.is_serving() for server in trio.servers.values())
     assert follower.service.availability.unserved_since_ms is None
-
-
-def keeps_its_own_floor(patches):
-    patches.put(RestoreWait, "agree_on_floor", lambda *_: None)
-
-
-@catches(keeps_its_own_floor)
-def test_nodes_agree_on_the_floor_of_an_earlier_restore_at_the_note(monkeypatch):
-    """A snapshot of level 1 may lack the gaps, by which shipped classes number what they give."""
-    with monkeypatch.context() as patched:
-        patched.setattr(Timekeeper, "note", lambda _, it, __: b"" if it.level else OLD_NOTE)
-        trio = Trio(incarnation=before_era_after(0) + 1)
-        trio.connect(3)
-        trio.settle()
-        forgetful = trio.servers[2].replica
-        assert forgetful.log_state.gaps
-        for server in trio.servers.values():
-            server.replica.log_state.wait_ms = 0
-        forgetful.log_state.gaps = []
-    pass_ticks(trio)
-    states = [server.replica.log_state for server in trio.servers.values()]
-    assert [state.level for state in states] == [LEVEL_MIN] * 3
-    assert states[0].gaps[-1:] == states[1].gaps[-1:] == states[2].gaps[-1:]
