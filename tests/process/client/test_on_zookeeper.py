@@ -25,7 +25,7 @@ TESTS = [
     test_outcomes.test_a_party_that_may_not_delete_its_znode_is_never_refused,
     test_sessions.test_an_iterator_that_is_dropped_stops_watching,
     test_sessions.test_unknown_credentials_are_refused_at_once,
-    test_transactions.test_a_condition_that_waits_for_the_session_is_refused_by_an_older_service,
+    test_transactions.test_a_condition_that_waits_for_the_session_is_refused_where_it_is_unknown,
 ]
 
 
