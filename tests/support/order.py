@@ -10,7 +10,7 @@ from collections.abc import Hashable
 
 import pytest
 
-from support.shares import deal, seconds_of
+from support.shares import deal, seconds_of, sharing_a_fixture
 from support.tiers import is_real
 
 SLOW_SECONDS = 20
@@ -21,7 +21,7 @@ def _is_slow(item: pytest.Item) -> bool:
 
 
 def _module_unless_slow(item: pytest.Item) -> Hashable:
-    return item if _is_slow(item) else item.path
+    return sharing_a_fixture(item) if _is_slow(item) else item.path
 
 
 @pytest.hookimpl(trylast=True)

@@ -45,7 +45,8 @@ def _cost(bundle: list[pytest.Item]) -> int:
     return sum(seconds_of(it) * (3 if it.get_closest_marker("alone") else 1) for it in bundle)
 
 
-def _module_or_itself(item: pytest.Item) -> Hashable:
+def sharing_a_fixture(item: pytest.Item) -> Hashable:
+    """The same for tests that use a fixture of one module."""
     scopes = {found[-1].scope for found in item._fixtureinfo.name2fixturedefs.values()}
     return item.path if "module" in scopes else item
 
@@ -76,6 +77,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         dealt = [
             item for item in items if is_real(item) and not item.nodeid.startswith(EVERY_SHARE)
         ]
-        others = set(dealt) - set(deal(dealt, count, _module_or_itself)[number - 1])
+        others = set(dealt) - set(deal(dealt, count, sharing_a_fixture)[number - 1])
         config.hook.pytest_deselected(items=[item for item in items if item in others])
         items[:] = [item for item in items if item not in others]
