@@ -382,12 +382,12 @@ class QuorateCluster:
         from quorate.lab.user_classes.failure_report import report_replay  # noqa: PLC0415
         from quorate.lab.user_classes.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see check
         from quorate.lab.user_classes.loading import machine_test_of  # noqa: PLC0415
-        from quorate.user_files import read_small  # noqa: PLC0415
+        from quorate.user_files import read_text  # noqa: PLC0415
 
         with _usage_errors_are_short():
             runs = IsolatedRuns(machine_test_of(machine, **test))
-            data = read_small(Path(file), SCENARIO_BYTES_MAX, str(file))
-            scenario = parse_scenario(data.decode("utf-8-sig"), str(file))
+            text = read_text(Path(file), SCENARIO_BYTES_MAX, str(file))
+            scenario = parse_scenario(text, str(file))
             (verdict,) = runs.verdicts([scenario], self._jobs)
             if isinstance(verdict, Failure):
                 again = f"pytest {_quoted(self._name)}"

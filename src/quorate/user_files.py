@@ -1,4 +1,4 @@
-"""Files that users name: paths as they type them, and reading with a limit."""
+"""Files that users name: paths as they type them, reading with a limit, and their text."""
 
 import os
 import re
@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from quorate.errors import UsageError
+from quorate.errors import BadInput, UsageError
 
 _VARIABLE: Final = re.compile(r"\$\{?[A-Za-z_]")
 
@@ -48,12 +48,12 @@ def read_at_most(file: BinaryIO, bytes_max: int) -> bytes | None:
     return data if len(data) <= bytes_max else None
 
 
-def read_small(path: Path, bytes_max: int, what: str) -> bytes:
-    """Read a file of at most so many bytes, a whole number of MiB; ``what`` names it in errors.
+def read_text(path: Path, bytes_max: int, what: str) -> str:
+    """Read a text file of at most so many bytes (whole MiB); ``what`` names it in errors.
 
     Raises:
         OSError: it cannot be read.
-        UsageError: it is larger.
+        UsageError: it is larger, or not UTF-8.
     """
     with path.open("rb") as file:
         data = read_at_most(file, bytes_max)
@@ -61,4 +61,22 @@ def read_small(path: Path, bytes_max: int, what: str) -> bytes:
         raise UsageError(
             f"{what} is larger than the limit of {bytes_max >> 20} MiB; is it the right file?"
         )
-    return data
+    return decode_text(data, what)
+
+
+def decode_text(data: bytes, source: str) -> str:
+    """The text of a hand-edited file: UTF-8, with or without a byte-order mark.
+
+    Raises:
+        BadInput: it is something else. The message shows none of it, since it may be a password.
+    """
+    try:
+        text = data.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        before = error.object[: error.start]
+    else:
+        if "\0" not in text:  # which is valid UTF-8, and every other byte of UTF-16
+            return text
+        before = data.partition(b"\0")[0]
+    reason = "this is not UTF-8 text; save the file as UTF-8, not as UTF-16 or Latin-1"
+    raise BadInput(source, before.count(b"\n") + 1, reason)

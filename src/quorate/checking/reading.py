@@ -19,6 +19,7 @@ from quorate.checking.pace import Pace
 from quorate.checking.pairing import Pairing
 from quorate.checking.porcupine import LOG_LINE, read_etcd_log
 from quorate.errors import BadInput, UsageError
+from quorate.user_files import decode_text
 
 FILE_BYTES_MAX: Final = 256 << 20
 """Maximum file size: one to two million operations."""
@@ -86,22 +87,7 @@ def _decoded(data: bytes, source: str) -> str:
     for magic, format_name in _PACKED.items():
         if data.startswith(magic):
             raise BadInput(source, 0, f"this is {format_name}")
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        raise BadInput(source, 0, "UTF-16; save it as UTF-8")
-    zero = data.find(b"\0")
-    if zero >= 0:
-        line = data.count(b"\n", 0, zero) + 1
-        raise BadInput(source, line, f"a zero byte at offset {zero}: binary data, not a history")
-    try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise BadInput(
-            source,
-            line,
-            f"byte 0x{data[error.start]:02x} at offset {error.start} is not UTF-8; histories are "
-            "UTF-8 text",
-        ) from None
+    return decode_text(data, source)
 
 
 def _line(text: str, offset: int) -> int:

@@ -71,7 +71,7 @@ def test_the_name_of_a_rule_poses_its_task():
 
 def test_a_file_of_commands_is_read_as_editors_save_it():
     """It may have a byte order mark, CRLF, comments and empty lines; ``quit`` ends it."""
-    text = play(b"\xef\xbb\xbftimeout 2 # caf\xe9\r\n\r\nWAIT 1s\r\nquit\r\nnonsense\r\n")
+    text = play(b"\xef\xbb\xbftimeout 2 # caf\xc3\xa9\r\n\r\nWAIT 1s\r\nquit\r\nnonsense\r\n")
     assert "Node 2 leads term 1." in text
     with pytest.raises(UsageError, match="UTF-8"):
         play("wait\n".encode("utf-16"))

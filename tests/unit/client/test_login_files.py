@@ -10,7 +10,7 @@ from quorate.client.config.password_file import PasswordFile
 from quorate.client.config.tls import tls_context
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("end", ["", "\n", "\r\n", "\n\n"])
 def test_a_password_is_the_one_line_of_its_file(tmp_path, encoding, end):
     """Blanks and colons belong to it."""
@@ -18,7 +18,11 @@ def test_a_password_is_the_one_line_of_its_file(tmp_path, encoding, end):
     assert PasswordFile("ann", str(file), is_sasl=True).latest == " pä:ss "
 
 
-@pytest.mark.parametrize("data", [b"", b"hunter2\nmore", b"hunter2\xff", b"hunter2" * 300], ids=len)
+@pytest.mark.parametrize(
+    "data",
+    [b"", b"hunter2\nmore", b"hunter2\xff", b"hunter2" * 300, "hunter2".encode("utf-16")],
+    ids=len,
+)
 def test_an_unfit_password_file_is_refused_at_first_and_ignored_later(tmp_path, data):
     """The error does not show its contents."""
     (file := tmp_path / "password").write_text("good")

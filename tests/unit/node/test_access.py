@@ -69,7 +69,7 @@ def test_users_are_found_however_their_file_is_saved(tmp_path: Path) -> None:
     assert users.find("bob") is not None
     assert len(users) == 2
     file.write_bytes("bob:secret\n".encode("utf-16"))
-    with pytest.raises(SettingsError, match="is in UTF-16"):
+    with pytest.raises(SettingsError, match="not as UTF-16"):
         UsersFile(file)
 
 

@@ -194,9 +194,9 @@ def test_a_file_means_the_same_however_it_is_saved(data: bytes, tmp_path: Path) 
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        (TEXT.encode("utf-16"), "is in UTF-16.*save it as UTF-8"),
-        (TEXT.encode("utf-16-le"), "is in UTF-16"),
-        ("id = 1\n# Z\u00fcrich\n".encode("latin-1"), "line 2, is not UTF-8 .byte 0xfc"),
+        (TEXT.encode("utf-16"), "save the file as UTF-8, not as UTF-16"),
+        (TEXT.encode("utf-16-le"), "not as UTF-16"),
+        ("id = 1\n# Z\u00fcrich\n".encode("latin-1"), ":2: this is not UTF-8"),
         (b"id = 1\ntick = 2s\n", "is not TOML: .*line 2"),
         ("id\u00a0= 1\n".encode(), "there is a no-break space in it"),
         ("tick = \u201c2s\u201d\n".encode(), "there is a typographic quotation mark in it"),

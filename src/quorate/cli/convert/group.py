@@ -6,9 +6,10 @@ from pathlib import Path
 import click
 
 from quorate.cli.convert.conversion import Conversion
-from quorate.cli.convert.properties import parse_properties, read_text
+from quorate.cli.convert.properties import FILE_BYTES_MAX, read_properties
 from quorate.errors import UsageError
 from quorate.printable import printable
+from quorate.user_files import read_text
 
 _HELP = """Print the settings that correspond to a zoo.cfg.
 
@@ -48,11 +49,11 @@ def command(zoo_cfg: Path, node_id: int | None, host: str, definitions: tuple[st
     """Read, convert and print."""
     if not all("=" in text for text in definitions):
         raise UsageError("-D takes NAME=VALUE, as in -Djute.maxbuffer=4194304")
-    properties = parse_properties(read_text(zoo_cfg))
+    properties = read_properties(zoo_cfg)
     if name := properties.pop("dynamicConfigFile", ""):
         # Files that were copied from a server are usually side by side.
         beside = zoo_cfg.parent / Path(name).name
-        properties |= parse_properties(read_text(beside if beside.exists() else Path(name)))
+        properties |= read_properties(beside if beside.exists() else Path(name))
         properties.pop("version", None)
     conversion = Conversion(
         properties,
@@ -71,6 +72,6 @@ def _read_id(properties: Mapping[str, str]) -> int:
         return 1
     path = Path(properties["dataDir"], "myid")
     try:
-        return int(read_text(path))
+        return int(read_text(path, FILE_BYTES_MAX, str(path)))
     except OSError, ValueError:
         raise UsageError(f"cannot read the server's id from {path}; pass --id N") from None

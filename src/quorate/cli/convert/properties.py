@@ -1,12 +1,11 @@
 """Reads Java properties files, the format of ``zoo.cfg``."""
 
-import codecs
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from quorate.errors import UsageError
+from quorate.user_files import read_text
 
 FILE_BYTES_MAX: Final = 1 << 20
 
@@ -15,23 +14,14 @@ _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|.)")
 _CONTROLS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
-def read_text(path: Path) -> str:
-    """Read a small file in UTF-8, UTF-16 or Java's default, Latin-1.
+def read_properties(path: Path) -> dict[str, str]:
+    """Those of a file.
 
     Raises:
         OSError: it cannot be read.
-        UsageError: it is too large, or not text.
+        UsageError: it is too large, or not UTF-8.
     """
-    with path.open("rb") as file:
-        data = file.read(FILE_BYTES_MAX + 1)
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    try:
-        text = data.decode("utf-16" if is_wide else "utf-8-sig")
-    except UnicodeDecodeError:
-        text = data.decode("latin-1")
-    if len(data) > FILE_BYTES_MAX or "\0" in text:
-        raise UsageError(f"{path} is not a text file of at most {FILE_BYTES_MAX >> 20} MiB")
-    return text
+    return parse_properties(read_text(path, FILE_BYTES_MAX, str(path)))
 
 
 def parse_properties(text: str) -> dict[str, str]:

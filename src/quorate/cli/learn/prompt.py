@@ -21,6 +21,7 @@ from quorate.lab.lessons.story import Moment
 from quorate.lab.lessons.words import TITLES
 from quorate.printable import printable
 from quorate.runpage.page import render
+from quorate.user_files import decode_text
 
 _OWN = {
     "undo": "Take the last command back.",
@@ -287,6 +288,6 @@ def _typed() -> Iterator[str]:
 
 def _piped() -> Iterator[str]:
     while line := sys.stdin.buffer.readline(_LINE_BYTES_MAX):
-        if len(line) == _LINE_BYTES_MAX or b"\0" in line:
-            raise UsageError("the commands must be UTF-8 text, in lines of less than 64 KiB")
-        yield line.decode("utf-8-sig", "replace")
+        if len(line) == _LINE_BYTES_MAX:
+            raise UsageError("the commands must be text, in lines of less than 64 KiB")
+        yield decode_text(line, "a command")

@@ -22,7 +22,7 @@ from quorate.lab.simulation.scenario import (
 from quorate.lab.simulation.units import format_duration, parse_duration_us
 from quorate.lab.simulation.workloads.catalogue import workload_named, workload_names
 from quorate.lab.simulation.workloads.workload import Workload
-from quorate.user_files import read_small
+from quorate.user_files import read_text
 
 Command = Callable[..., None]
 _RUN_OPTION_NAMES = (
@@ -174,8 +174,8 @@ def read_scenario(path: Path, state_machine: str | None) -> Scenario:
         UsageError: it is unreadable or invalid, or needs a state machine that was not given.
     """
     try:
-        text = read_small(path, SCENARIO_BYTES_MAX, str(path)).decode("utf-8-sig")
-    except (OSError, UnicodeDecodeError) as error:
+        text = read_text(path, SCENARIO_BYTES_MAX, str(path))
+    except OSError as error:
         raise UsageError(f"{path}: {error}") from error
     scenario = parse_scenario(text, str(path))
     if state_machine is None and scenario.workload not in workload_names():

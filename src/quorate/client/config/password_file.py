@@ -1,12 +1,11 @@
 """The login of a URL with ``password_file``."""
 
-import codecs
 from typing import BinaryIO, Final
 
 from quorate.client.core.login import Login
 from quorate.client.log import warn
 from quorate.errors import UsageError
-from quorate.user_files import read_at_most, typed_path
+from quorate.user_files import decode_text, read_at_most, typed_path
 
 _BYTES_MAX: Final = 2048
 
@@ -49,11 +48,7 @@ def read_password(file: BinaryIO) -> str:
     data = read_at_most(file, _BYTES_MAX)
     if data is None:
         raise ValueError(f"it has more than {_BYTES_MAX} bytes")
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # from PowerShell's >
-    try:
-        text = data.decode("utf-16" if is_wide else "utf-8-sig").strip("\r\n")
-    except UnicodeDecodeError:  # whose message shows a byte of the password
-        raise ValueError("it is not UTF-8") from None
+    text = decode_text(data, "the password").strip("\r\n")
     if not text.strip() or "\n" in text:
         raise ValueError("it must have the password alone, on one line")
     return text
