@@ -16,7 +16,7 @@ from released.stored import MovedCluster
 from released.stored_objects import shell, values
 from released.test_objects import each_release, options, unpack
 from support.harness import PATIENCE, SOURCE, Node, environment, run_quorate, wait_until
-from support.releases import release_environ
+from support.releases import LAST, release_environ
 
 pytestmark = pytest.mark.process
 
@@ -73,8 +73,9 @@ def call(servers: str, text: str) -> Any:
 def wait_switched(nodes: Iterable[Node]) -> None:
     def has_switched(node: Node) -> bool:
         page = node.status()
-        is_new = page and page["serving"] and page["feature_level"] >= 2
-        return bool(is_new and all(each["runs_given_code"] for each in page["objects"]))
+        return bool(
+            page and page["serving"] and all(it["runs_given_code"] for it in page["objects"])
+        )
 
     for node in nodes:
         wait_until(lambda node=node: has_switched(node), PATIENCE, "the edited classes run")
@@ -124,15 +125,14 @@ def test_a_backup_is_restored(release: Path, tmp_path: Path, edited: dict[str, s
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@each_release
 def test_a_subclass_runs_in_a_cluster_of_mixed_releases(
-    release: Path, tmp_path: Path, edited: dict[str, str]
+    tmp_path: Path, edited: dict[str, str]
 ) -> None:
     """A member that joins runs the old base class until the last old node is upgraded."""
     (tmp_path / "hits.py").write_text(SUBCLASS)
     with MovedCluster(tmp_path, (1,), ["--objects", f"{tmp_path}/hits.py:Hits"]) as cluster:
         old = cluster.nodes[1]
-        old.environ = release_environ(release.name)
+        old.environ = release_environ(LAST)
         cluster.start()
         assert call(old.server, "/hits Hits.hit") == 2
         new = cluster.newcomer(2)

@@ -18,6 +18,7 @@ import quorate
 from quorate.objects.shipped import SharedQueue
 from quorate.replication.log_state import LEVEL_MAX
 from released.commands import run
+from released.killed import call, serve
 from released.stored_application import CLASSES, copy_club, imported_club
 from support.groups import Groups
 from support.harness import (
@@ -249,6 +250,19 @@ def test_a_cluster_that_is_held_at_level_2_is_upgraded_under_load(tmp_path: Path
             upgrade(cluster, tmp_path, old.advance)
             asyncio.run(take_over(old, club, cluster.servers, is_confined=False))
         assert_agreement(cluster)
+
+
+def test_the_last_release_goes_on_in_a_directory_of_this_one(tmp_path: Path) -> None:
+    """It replays a log that began at level 3, so a cluster can go back."""
+    with SteadyCluster(tmp_path, 1, node_options(tmp_path)) as cluster:
+        node = cluster.nodes[1]
+        for turn, environ in enumerate(({}, release_environ(LAST), {}), 1):
+            node.environ = environ
+            serve(node)
+            assert [call(node, "/till Till.ring 1"), call(node, "/queue Queue.put b:x")] == [
+                turn
+            ] * 2
+            node.kill()
 
 
 def test_a_machine_goes_on_in_the_directory_of_the_last_release(tmp_path: Path) -> None:
