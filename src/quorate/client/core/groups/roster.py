@@ -149,7 +149,11 @@ def remove_group(
             avoided.add(target)  # it gave them back, as it does while it is being removed too
         else:
             given |= parts
-            yield from reshard.vacate(context, step, report, force=force)
+            try:
+                yield from reshard.vacate(context, step, report, force=force)
+            except Refused, UsageError:  # the next round replaces a target that was removed
+                if target in (yield from _roster_of(context, ROOT_GROUP))[0].groups:
+                    raise
     yield from _await_finish(context, number)
 
 
