@@ -275,7 +275,8 @@ def test_a_cluster_in_use_becomes_the_first_of_two_groups(tmp_path):
             node.terminate()
             node.environ = {}
             node.options = [*groups.flags(1)[:4], "--groups", first]
-            cluster.start()
+            node.start()  # once such a node leads, the others serve only after their own restart
+            wait_until(node.is_serving, PATIENCE, "it serves")
         wait_until(lambda: client.groups().entry, PATIENCE, "the client routes")
         second = newcomer(exits, groups, tmp_path / "second", 2, first)
         operate(groups, "add", second.servers)
