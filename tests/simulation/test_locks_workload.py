@@ -268,7 +268,7 @@ def test_the_delays_of_dead_readers_run_together():
 @pytest.mark.parametrize("option", ["", " shared"])
 @pytest.mark.parametrize("has_timer", [True, False])
 def test_a_latecomer_does_not_shorten_the_delay_of_a_waiter(option, has_timer, monkeypatch):
-    """The service's date jumps forward during the delay; an earlier release leaves no timer."""
+    """The service's date jumps forward during the delay; a stamp may have no timer."""
 
     def stamp(self, marker):
         yield from ask(requests.set_data(*self._at(marker.name), b"", 0))

@@ -112,7 +112,7 @@ async def test_a_command_cannot_reach_actors_through_another_class(on, define):
 @pytest.mark.parametrize("data", [None, b"", b"4"])
 @staged
 async def test_of_two_classes_that_start_together_one_is_refused(on, define, data):
-    """The class's znode may be missing, empty, or that of release 0.2."""
+    """The class's znode may be missing, empty, or have only the digits."""
     if data is not None:
         await (await on.worker(define())).close()
         await on.client.set("/actors/Account", data)

@@ -158,7 +158,7 @@ async def test_a_revoked_reader_loses_its_copy(cluster, is_cut):
 @catches(leaves_the_common_lock_open)
 @in_virtual_time(**WITH_OPERATOR)
 async def test_nobody_joins_a_common_lock_under_a_policy(cluster, name):
-    """Earlier releases know no other lock, and would write past the caches there."""
+    """A writer there would pass the caches that use the lock below a grant."""
     async with cluster.connect(auth=login(name)) as client:
         await set_policy(cluster, is_enabled=True, grants=OPEN)
         with pytest.raises(quorate.NoAuth):

@@ -152,7 +152,6 @@ def test_silence_has_a_reason_and_names_are_whole(monkeypatch: pytest.MonkeyPatc
 def test_held_back_classes_and_frozen_objects_are_shown() -> None:
     """From what the leader tells anyone, which has no path in it."""
     objects = [{"name": "Stock", "waiting": "/secret cannot be"}, {"name": "Till", "waiting": ""}]
-    objects = [each | {"behaviour": 2} for each in objects]
     reported = envi(objects=objects, objects_frozen=["/secret"])
     assert "secret" not in str(reported)
     held, frozen = summarise([("a:1", leader() | reported)]).notes

@@ -142,7 +142,7 @@ def at(address: str, uptime_ms: int = WORKED_MS_MIN, began_with: str = LOGGED[2]
         (at(LOGGED[2]), False),
         (at("10.0.9.2:1", uptime_ms=WORKED_MS_MIN - 1), False),
         (at("10.0.9.2:1", began_with="10.0.8.2:1"), False),  # the log changed since it began
-        (at("10.0.9.2:1")._replace(began_with=0), False),  # an earlier release
+        (at("10.0.9.2:1")._replace(began_with=0), False),  # its hello has no such field
         (at("127.0.0.1:1"), False),
         (at("[::1]:1"), False),
     ],
