@@ -10,17 +10,11 @@ from typing import Final
 LEVEL_WITH_DATES: Final = 1
 """From this level on, the date is separate from the monotonic entry time."""
 
-LEVEL_WITH_OBJECTS: Final = 1
-"""From this level on, the leader may activate replicated classes."""
-
 LEVEL_WITH_RECIPE_PATHS: Final = 2
 """From this level on, a create may have ``RECIPE_MODE``."""
 
 LEVEL_WITH_COUNTERS: Final = 2
 """From this level on, a create may have ``COUNTER_MODE``."""
-
-LEVEL_WITH_AUDITS: Final = 2
-"""From this level on, classes run with budgets and audits, and any edit is an upgrade."""
 
 LEVEL_WITH_FLOORS: Final = 3
 """From this level on, every member can apply a floor and its wait (``zxid_floor.py``), and shipped
@@ -58,9 +52,6 @@ LEVEL_WITH_RECONCILING: Final = 3
 
 LEVEL_WITH_FEEDS: Final = 3
 """From this level on, a client may have the nodes keep their recent changes for feeds."""
-
-LEVEL_WITH_MARKS: Final = 3
-"""From this level on, the log records what each member has acknowledged (``marks.py``)."""
 
 LEVEL_WITH_EPHEMERALS_MAX: Final = 3
 """From this level on, a session has at most ``EPHEMERALS_MAX`` ephemeral znodes."""
