@@ -89,8 +89,8 @@ def _unpack(archive: Path, folder: Path) -> None:
             (folder / _MODULES.get(name, name)).write_bytes(file.read())
 
 
-def _pack_sources(path: Path) -> None:
-    """Pack the bridge, and each part of quorate that running all stories has imported."""
+def loaded_files() -> dict[str, Path]:
+    """The bridge, and each part of quorate that running all stories has imported."""
     package = ROOT / "src" / "quorate"
     files = {"bridge.py": PAGE / "bridge.py"}
     for file in sorted(package.rglob("*.py")):
@@ -98,8 +98,12 @@ def _pack_sources(path: Path) -> None:
         part = ".".join(names[: 3 if names[1] == "lab" else 2])
         if part.removesuffix(".__init__") in sys.modules:
             files[file.relative_to(package.parent).as_posix()] = file
+    return files
+
+
+def _pack_sources(path: Path) -> None:
     with zipfile.ZipFile(path, "w") as packed:
-        for name, file in files.items():  # without dates, so that equal sources give an equal file
+        for name, file in loaded_files().items():  # without dates: equal sources, equal file
             packed.writestr(zipfile.ZipInfo(name), file.read_bytes(), zipfile.ZIP_DEFLATED)
 
 

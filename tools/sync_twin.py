@@ -23,7 +23,7 @@ RULES = (
     (r"\bCoroutine\[Any, Any, ([\w |]+)\]", r"\1"),
     (r"-> Handle\[T\]", "-> T"),  # a blocking handle has the signatures of the plain class
     (r"-> S: ", "-> Handle[S]: "),  # and not the awaitable ones of a Shared
-    (r"(->|handle:) A\b", r"\1 ActorHandle[A]"),  # an actor's own signatures are awaitable
+    (r"(->|handle:) A\b", r'\1 "ActorHandle[A]"'),  # an actor's own signatures are awaitable
     (r"  # noqa: F401 - for the blocking twin", ""),
     (r"\basync def\b", "def"),
     (r"\basync with\b", "with"),

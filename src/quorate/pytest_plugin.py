@@ -11,6 +11,7 @@ A failure reports the property, the violation, the smallest failing scenario and
 simulator and the server are imported lazily, so tests without the fixtures do not pay for them.
 """
 
+# pytest evaluates the annotations of fixtures, which would import the lazy names in them.
 from __future__ import annotations
 
 import re
@@ -21,19 +22,33 @@ from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from types import LazyImportType
+from typing import Any, NoReturn
 
 import pytest
 
 from quorate.errors import QuorateError, UsageError
-
-if TYPE_CHECKING:
-    from quorate.lab.campaigns.trial import Failure
-    from quorate.lab.simulation.run import Outcome
-    from quorate.lab.user_classes.isolated_runs import IsolatedRuns
-    from quorate.lab.user_classes.specification import MachineTest
-    from quorate.testing import QuorateServer
-    from quorate.testing.actors import QuorateActors
+lazy from quorate.lab.campaigns.pool import cores
+lazy from quorate.lab.campaigns.trial import Failure
+lazy from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds
+lazy from quorate.lab.simulation.run import Outcome
+lazy from quorate.lab.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario
+lazy from quorate.lab.simulation.units import parse_duration_us
+lazy from quorate.lab.user_classes.failure_report import report, report_replay
+lazy from quorate.lab.user_classes.isolated_runs import IsolatedRuns
+lazy from quorate.lab.user_classes.loading import machine_test_of
+lazy from quorate.lab.user_classes.specification import MachineTest
+lazy from quorate.testing import QuorateServer
+lazy from quorate.testing.actors import QuorateActors
+lazy from quorate.testing.following import (
+    address_of,
+    expect,
+    expected,
+    followed,
+    restoring,
+    unexpected,
+)
+lazy from quorate.user_files import read_text
 
 SEEDS = 50
 SHRINK_TIME = "30s"
@@ -44,6 +59,11 @@ _GUARD: pytest.StashKey[ExitStack] = pytest.StashKey()
 """Holds ``following.expected``, from a test with ``quorate_server`` to the next one without it."""
 _GIVE_SERVERS: pytest.StashKey[set[object]] = pytest.StashKey()
 """The user's own fixtures of that name whose latest value was a ``QuorateServer``."""
+
+
+def __dir__() -> list[str]:
+    """Without the lazy names: pytest reads every attribute of a plugin, which would import them."""
+    return [name for name, value in globals().items() if not isinstance(value, LazyImportType)]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -96,8 +116,6 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
     if "quorate_server" not in names:
         yield
         return
-    from quorate.testing.following import restoring  # noqa: PLC0415 - lazy, see the module head
-
     # Settings may name what fixtures make.
     if _users_fixture(item) is None and item.get_closest_marker("quorate_server") is None:
         names.sort(key=lambda name: name != "quorate_server")
@@ -119,8 +137,6 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     is_pytest = program.stem in ("pytest", "py") or program.match("pytest/__main__.py")
     is_outermost = list(config.invocation_params.args) == sys.argv[1:]
     if _GUARD in config.stash and ((is_pytest and is_outermost) or hasattr(config, "workerinput")):
-        from quorate.testing.following import expect  # noqa: PLC0415 - lazy, see the module head
-
         expect(1)
     _end_guard(config)
 
@@ -150,8 +166,6 @@ def _is_users(fixturedef: pytest.FixtureDef[Any]) -> bool:
 
 
 def _begin_guard(config: pytest.Config) -> None:
-    from quorate.testing.following import expected  # noqa: PLC0415 - lazy, see the module head
-
     if _GUARD not in config.stash:
         config.stash[_GUARD] = ExitStack()
         config.stash[_GUARD].enter_context(expected())
@@ -165,8 +179,6 @@ def _end_guard(config: pytest.Config) -> None:
 
 def _suspend_guard(config: pytest.Config, stack: ExitStack) -> None:
     if _GUARD in config.stash:
-        from quorate.testing.following import unexpected  # noqa: PLC0415 - see the module head
-
         stack.enter_context(unexpected())
 
 
@@ -187,15 +199,13 @@ def pytest_fixture_setup(
     outcome = yield
     if is_outside:  # finalizers run in reverse order, so these two enclose the fixture's own
         request.addfinalizer(partial(_suspend_guard, request.config, teardown))
-    if request.fixturename == "quorate_server" and outcome.excinfo is None:
-        from quorate.testing import QuorateServer, following  # noqa: PLC0415 - see the module head
-
-        if isinstance(server := outcome.get_result(), QuorateServer):
-            stack = ExitStack()
-            request.addfinalizer(stack.close)
-            stack.enter_context(following.followed(server))
-            request.config.stash.setdefault(_GIVE_SERVERS, set()).add(fixturedef)
-            _begin_guard(request.config)
+    is_given = request.fixturename == "quorate_server" and outcome.excinfo is None
+    if is_given and isinstance(server := outcome.get_result(), QuorateServer):
+        stack = ExitStack()
+        request.addfinalizer(stack.close)
+        stack.enter_context(followed(server))
+        request.config.stash.setdefault(_GIVE_SERVERS, set()).add(fixturedef)
+        _begin_guard(request.config)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -207,17 +217,15 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:
     """List the checks that were left out. A warning would fail tests that run with ``-W error``."""
-    for report in terminalreporter.stats.get("passed", ()):
-        for name, text in getattr(report, "user_properties", ()):
+    for passed in terminalreporter.stats.get("passed", ()):
+        for name, text in getattr(passed, "user_properties", ()):
             if name == _NOTE:
-                terminalreporter.write_line(f"{report.nodeid}: {text}", yellow=True)
+                terminalreporter.write_line(f"{passed.nodeid}: {text}", yellow=True)
 
 
 @pytest.fixture
 def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
     """A real, empty node for this test, at ``.hosts``. Clients without hosts follow it."""
-    from quorate.testing import QuorateServer  # noqa: PLC0415 - lazy, see the module head
-
     settings: dict[str, Any] = {}
     for marker in request.node.iter_markers("quorate_server"):  # the closest comes first
         if marker.args:
@@ -235,9 +243,6 @@ def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
 @pytest.fixture
 def quorate_actors(quorate_server: QuorateServer) -> Iterator[QuorateActors]:
     """Workers on a real node; call it with the classes, and enter the result with async with."""
-    from quorate.testing.actors import QuorateActors  # noqa: PLC0415 - lazy, see the module head
-    from quorate.testing.following import address_of  # noqa: PLC0415
-
     made = QuorateActors(address_of(quorate_server))
     with closing(made._calendar):  # noqa: SLF001
         yield made
@@ -259,8 +264,6 @@ def quorate_cluster(request: pytest.FixtureRequest) -> QuorateCluster:
 
 
 def _jobs(config: pytest.Config) -> int:
-    from quorate.lab.campaigns.pool import cores  # noqa: PLC0415 - lazy, see the module head
-
     jobs: int | None = config.getoption("--quorate-jobs")
     if jobs is not None:
         return jobs
@@ -334,11 +337,6 @@ class QuorateCluster:
             The statistics of each run.
         """
         __tracebackhide__ = True
-        from quorate.lab.campaigns.trial import Failure  # noqa: PLC0415
-        from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
-        from quorate.lab.user_classes.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see the module head
-        from quorate.lab.user_classes.loading import machine_test_of  # noqa: PLC0415
-
         with _usage_errors_are_short():
             tested = machine_test_of(machine, **test)
             options = ScenarioOptions(
@@ -377,13 +375,6 @@ class QuorateCluster:
             **test: as for ``check``.
         """
         __tracebackhide__ = True
-        from quorate.lab.campaigns.trial import Failure  # noqa: PLC0415
-        from quorate.lab.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario  # noqa: PLC0415
-        from quorate.lab.user_classes.failure_report import report_replay  # noqa: PLC0415
-        from quorate.lab.user_classes.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see check
-        from quorate.lab.user_classes.loading import machine_test_of  # noqa: PLC0415
-        from quorate.user_files import read_text  # noqa: PLC0415
-
         with _usage_errors_are_short():
             runs = IsolatedRuns(machine_test_of(machine, **test))
             text = read_text(Path(file), SCENARIO_BYTES_MAX, str(file))
@@ -403,8 +394,6 @@ class QuorateCluster:
             yield from range(first_seed, first_seed + (self._seeds or seeds))
 
     def _fail(self, runs: IsolatedRuns, failure: Failure, shrink_s: float) -> NoReturn:
-        from quorate.lab.user_classes.failure_report import report  # noqa: PLC0415 - see check
-
         __tracebackhide__ = True
         again = f"pytest {_quoted(self._name)} --quorate-seed {failure.seed}"
         pytest.fail(report(runs, failure, self._path(failure), again, shrink_s), pytrace=False)
@@ -427,8 +416,6 @@ def _usage_errors_are_short() -> Iterator[None]:
 
 
 def _duration_us(name: str, text: str | timedelta) -> int:
-    from quorate.lab.simulation.units import parse_duration_us  # noqa: PLC0415 - see check
-
     if isinstance(text, timedelta):
         return text // timedelta(microseconds=1)
     try:

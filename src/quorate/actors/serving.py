@@ -1,7 +1,5 @@
 """``quorate.worker``: a worker's listening socket and lifecycle, on its client's event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket
@@ -49,7 +47,7 @@ WORKERS: Final[WeakSet[Worker]] = WeakSet()
 
 
 def worker(
-    client: Client,
+    client: "Client",
     classes: Iterable[type],
     *,
     listen: str = "127.0.0.1:0",
@@ -92,7 +90,7 @@ def worker(
     return Worker(client, classes, _Port(listen, advertise, tls), settings)
 
 
-async def name_refusals(client: Client, classes: Iterable[type]) -> dict[str, str]:
+async def name_refusals(client: "Client", classes: Iterable[type]) -> dict[str, str]:
     """Why a worker of these classes would be refused, by their stored names. Only reads."""
     engine, refusals = client._engine, {}  # noqa: SLF001
     host = host_of(engine, client._root)  # noqa: SLF001
@@ -117,7 +115,7 @@ class Worker:
     core: WorkerCore
 
     def __init__(
-        self, client: Client, classes: Iterable[type], port: _Port, settings: WorkerSettings
+        self, client: "Client", classes: Iterable[type], port: _Port, settings: WorkerSettings
     ) -> None:
         engine: object = getattr(client, "_engine", None)
         if not isinstance(engine, Engine):

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
+lazy import resource
 
 import click
 
@@ -129,8 +130,6 @@ def memory_bytes() -> int:
     """This process's resident memory; its peak where the current value is unavailable."""
     if not IS_POSIX:  # an estimate: a search fills the memory with small objects
         return sys.getallocatedblocks() * _BLOCK_BYTES
-    import resource  # noqa: PLC0415 - Windows has none
-
     try:
         pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
     except OSError, ValueError, IndexError:

@@ -24,6 +24,7 @@ from quorate.node.settings.group_settings import GroupsSecret
 from quorate.node.settings.node_settings import BY_KEY
 from quorate.node.settings.units import parse_duration_ms
 from quorate.protocol.shards import GROUPS_MAX
+lazy from quorate.node.machines.process import run_machine
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _REBUILD_AFTER_MS_MIN = 1_000
@@ -146,8 +147,6 @@ def _parse_host(text: str) -> str:
 @click.argument("node_options", nargs=-1, metavar="[-- OPTIONS OF serve]")
 def command(stop_with_stdin: bool, node_options: tuple[str, ...], **given: Any) -> None:
     """Check the options, and run the machine."""
-    from quorate.node.machines.process import run_machine  # noqa: PLC0415 - not for --help
-
     raise SystemExit(run_machine(_settings(given, node_options), stop_with_stdin=stop_with_stdin))
 
 

@@ -25,6 +25,7 @@ from quorate.cli.common.paths import expand_paths
 from quorate.errors import QuorateError, UsageError
 from quorate.platforms import require_posix
 from quorate.printable import printable_lines
+lazy from quorate.compiling.build_info import details
 
 _BY_PURPOSE = {
     "Run": {
@@ -169,8 +170,6 @@ quorate learn election                 see how a leader is elected, step by step
 def _show_version(context: click.Context, _: click.Parameter, is_asked: bool) -> None:
     if not is_asked:
         return
-    from quorate.compiling.build_info import details  # noqa: PLC0415 - reads files
-
     # Programs read the first line.
     click.echo(f"quorate, version {__version__}\n{details()}, Python {platform.python_version()}")
     context.exit()

@@ -1,7 +1,5 @@
 """The public client API: ``Client``, with one method per operation."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -957,7 +955,7 @@ class Client:
         *,
         every_ms: Duration = 100,
         acl: Sequence[AclEntry] = OPEN_ACL,
-    ) -> Replica[T]:
+    ) -> "Replica[T]":
         """A replica whose updates cost no I/O: ``async with client.merging("/a", Usage) as usage``.
 
         Args:

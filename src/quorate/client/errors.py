@@ -37,8 +37,6 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
 ``SessionExpired``, ``HoldLost`` and ``TimedOut`` each catch both of their kinds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -223,7 +221,7 @@ class LockBusy(TimedOutBefore):
         holders: who held just afterwards, at most 16; empty if the lock has become free.
     """
 
-    def __init__(self, message: str, holders: Sequence[Contender] = ()) -> None:
+    def __init__(self, message: str, holders: "Sequence[Contender]" = ()) -> None:
         super().__init__(message)
         self.holders = list(holders)
 

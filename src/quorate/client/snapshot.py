@@ -1,7 +1,5 @@
 """``Snapshot``: the client's reads, as of one instant."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
 
@@ -41,7 +39,7 @@ class Snapshot:
     def __init__(
         self,
         engine: Engine,
-        client_on: Callable[[Engine], Client],
+        client_on: "Callable[[Engine], Client]",
         max_age_ms: Duration,
         timeout_ms: Duration | None,
     ) -> None:

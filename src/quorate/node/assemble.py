@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from quorate import __version__
 from quorate.cluster.addresses import fingerprint, start_wait_ms
@@ -39,10 +39,8 @@ from quorate.storage.identity import Identity, load_identity
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
-
-if TYPE_CHECKING:
-    from quorate.node.objects.kept_code import KeptCode
-    from quorate.node.objects.runners import Keeper
+lazy from quorate.node.objects.kept_code import KeptCode
+lazy from quorate.node.objects.runners import Keeper
 
 _BOOT_NONCE_BITS = 63
 
@@ -140,8 +138,6 @@ def keeper_for(settings: NodeSettings, *, is_program: bool) -> Iterator[Keeper |
     if not settings.objects and not (settings.data / CODE_NAME).is_dir():
         yield None
         return
-    from quorate.node.objects.runners import Keeper  # noqa: PLC0415 - only with classes
-
     with closing(Keeper(settings.objects, settings.data, is_program=is_program)) as keeper:
         if not all(kind.is_shipped for kind in settings.objects):
             with suppress(OSError):  # the first call tries again, and reports the error
@@ -157,8 +153,6 @@ def keep_code(settings: NodeSettings, recovered: Recovered, *, is_program: bool)
     """
     if not settings.objects and not (settings.data / CODE_NAME).is_dir():
         return None
-    from quorate.node.objects.kept_code import KeptCode  # noqa: PLC0415 - only with classes
-
     is_new = recovered.snapshot is None and not recovered.entries
     keeps_all = settings.log_archive_bytes > 0 or (settings.data / ARCHIVE_NAME).exists()
     return KeptCode(

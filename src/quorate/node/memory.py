@@ -31,6 +31,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from typing import Any, Final
+lazy import ctypes
 
 from quorate.transports.reading import untie
 
@@ -162,8 +163,6 @@ def trim() -> None:
 
 @cache  # each ``CDLL`` is a cycle
 def _c_library() -> Any:
-    import ctypes  # noqa: PLC0415 - some builds of Python lack it
-
     return ctypes.CDLL(None)
 
 

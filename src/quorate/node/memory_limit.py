@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
+lazy import resource
 
 from quorate.tree.limits.footprint import OBJECT_FACTOR
 from quorate.tree.watching.feed_ring import RING_BYTES_MAX
@@ -54,8 +55,6 @@ def memory_limit_bytes(root: Path = Path("/")) -> int:
     with suppress(AttributeError, ValueError, OSError):
         limits.append(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"))
     with suppress(ImportError):
-        import resource  # noqa: PLC0415 - settings are also read on Windows
-
         limits += [resource.getrlimit(it)[0] for it in (resource.RLIMIT_AS, resource.RLIMIT_DATA)]
     return min((limit for limit in limits if limit > 0), default=0)
 

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from quorate import __version__, events
 from quorate.cluster.addresses import Address
@@ -89,11 +89,9 @@ from quorate.service.controls import (
 from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
-
-if TYPE_CHECKING:
-    from quorate.node.listeners.dns import DnsListener
-    from quorate.node.objects.runners import Keeper
-    from quorate.node.recorder import Recorder
+lazy from quorate.node.listeners.dns import DnsListener
+lazy from quorate.node.objects.runners import Keeper
+lazy from quorate.node.recorder import Recorder
 
 _RESERVED_DESCRIPTORS = 256  # WAL, snapshots, listeners, peer and admin connections
 _BURST_DESCRIPTORS = 2 * BACKLOG
@@ -523,8 +521,6 @@ class Node:
             await self._listen_on("--client-tls-listen", settings.tls.client_tls_listen, secured)
         await self._listen_on("--listen", settings.listen, self._clients.connect)
         if settings.dns_listen:
-            from quorate.node.listeners.dns import DnsListener  # noqa: PLC0415 - an extra
-
             self._dns = DnsListener(settings, self._server, self._reached, self.why_not_ready)
             await self._listen_on("--dns-listen", settings.dns_listen, self._dns.connect)
             for what, listener in self._listeners.items():
@@ -788,8 +784,6 @@ class Node:
 def _make_recorder(settings: NodeSettings, bootstrap: Bootstrap) -> Recorder | None:
     if settings.record is None:
         return None
-    from quorate.node.recorder import Recorder  # noqa: PLC0415 - rarely needed
-
     return Recorder(settings.record, settings.record_bytes, bootstrap.cluster_id.hex())
 
 

@@ -20,6 +20,7 @@ from quorate.node.admin.process_usage import process_age_seconds
 from quorate.node.event_log import RateLimit
 from quorate.node.service_manager import ServiceManager
 from quorate.node.settings.node_settings import NodeSettings
+lazy from quorate.node.objects.cycles import OBJECT_ZNODES, Cycles
 
 if TYPE_CHECKING:
     from quorate.node.node import Node
@@ -203,8 +204,6 @@ def _freeing_cycles(node: Node) -> Iterator[None]:
     if not host.has_code:
         yield
         return
-    from quorate.node.objects.cycles import OBJECT_ZNODES, Cycles  # noqa: PLC0415 - with classes
-
     cycles = Cycles(
         lambda: host.is_calling,
         lambda: len(tree.znodes) + (OBJECT_ZNODES - 1) * len(host.instances),

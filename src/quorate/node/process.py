@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from quorate.cluster.addresses import Address, cluster_text
 from quorate.cluster.steps import Task
@@ -51,10 +51,20 @@ from quorate.storage.held_disk import HeldDisk
 from quorate.storage.identity import Identity, load_identity, prepare_founder, refuse_foreign
 from quorate.storage.notes import REMOVED_NAME, check_not_retired, load_members
 from quorate.storage.real_disk import RealDisk
-
-if TYPE_CHECKING:
-    from quorate.node.node import Node
-    from quorate.node.objects.runners import Keeper
+lazy from quorate.cluster.auto_id import confirm_membership, found_or_join
+lazy from quorate.cluster.backfill import Timeouts, backfill_log
+lazy from quorate.cluster.founding import check_peer_cluster, found
+lazy from quorate.cluster.joining import ask_permission
+lazy from quorate.node.admin.early_pages import early_pages
+lazy from quorate.node.assemble import join_settings, keeper_for, open_store
+lazy from quorate.node.checks.other_groups import hear_other_groups, why_not_founded_anew
+lazy from quorate.node.disk.file_watch import FileWatch
+lazy from quorate.node.node import Node
+lazy from quorate.node.objects import trial_replay
+lazy from quorate.node.objects.environment import Environment
+lazy from quorate.node.objects.runners import Keeper
+lazy from quorate.node.profiler import Profiler
+lazy from quorate.node.runner import Runner
 
 _TICKET_RETRY_SECONDS = 3.0
 _HEAR_SECONDS = 5.0
@@ -109,9 +119,6 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
         QuorateError, OSError: the node could not start.
         _Stopped: by the owner.
     """
-    from quorate.cluster.auto_id import found_or_join  # noqa: PLC0415 - only with --id auto
-    from quorate.node.assemble import join_settings  # noqa: PLC0415
-
     path, ticket = settings.data, settings.rejoin_ticket
     check_access(path)
     security = Security(settings.tls, 0, settings.dialled_address)
@@ -155,8 +162,6 @@ def run_once(settings: NodeSettings, owner: Owner) -> int:
     if settings.admin_token_file:
         read_tokens(settings.admin_token_file, is_secret=True)
     security = Security(settings.tls, settings.node_id, settings.dialled_address)
-    from quorate.node.assemble import keeper_for  # noqa: PLC0415 - after logging works
-
     with (
         keeper_for(settings, is_program=owner.is_program) as keeper,
         contextlib.closing(HeldDisk(settings.data, refuse_foreign)) as disk,
@@ -167,9 +172,6 @@ def run_once(settings: NodeSettings, owner: Owner) -> int:
 def _run(
     settings: NodeSettings, owner: Owner, disk: HeldDisk, security: Security, keeper: Keeper | None
 ) -> int:
-    from quorate.node.assemble import open_store  # noqa: PLC0415 - after logging works
-    from quorate.node.disk.file_watch import FileWatch  # noqa: PLC0415
-
     check_not_retired(disk)
     identity = load_identity(disk)
     try:
@@ -180,8 +182,6 @@ def _run(
         _try_old_calls(settings, identity, bootstrap, security, owner)
 
         def repair(identity: Identity, damage: CorruptData) -> None:
-            from quorate.cluster.backfill import Timeouts, backfill_log  # noqa: PLC0415 - rare
-
             task = backfill_log(
                 disk,
                 identity,
@@ -201,9 +201,6 @@ def _run(
         files = FileWatch(disk, store)
 
         async def work() -> int:
-            from quorate.cluster.founding import check_peer_cluster  # noqa: PLC0415
-            from quorate.node.node import Node  # noqa: PLC0415 - needs the loop
-
             nonlocal recovered
             node = Node(settings, store, files, recovered, bootstrap, security, owner, keeper)
             del recovered  # it has the whole log since the snapshot
@@ -238,13 +235,9 @@ def _try_old_calls(
     data, known, offered = settings.data, bootstrap.last_known, settings.objects
     if not offered and not (data / CODE_NAME).is_dir():
         return
-    from quorate.node.objects.environment import Environment  # noqa: PLC0415 - only with classes
-
     earlier = Environment(CodeFolder(data), is_new=False).earlier
     if not earlier and offered and all(kind.is_shipped for kind in offered):
         return
-    from quorate.node.objects import trial_replay  # noqa: PLC0415 - likewise
-
     path = trial_replay.replay(data, identity, offered, is_program=owner.is_program)
     if path and earlier:
         others = [
@@ -271,10 +264,6 @@ def _begin(
     Raises:
         SettingsError, WrongDirectory, NoQuorum: that failed; the message says why.
     """
-    from quorate.cluster.founding import found  # noqa: PLC0415 - first start only
-    from quorate.cluster.joining import ask_permission  # noqa: PLC0415
-    from quorate.node.assemble import join_settings  # noqa: PLC0415
-
     check_may_begin(settings, identity)
     node_id = settings.node_id
     if settings.join and (identity is None or not identity.is_restored):
@@ -305,14 +294,10 @@ def _begin(
 def _why_no_new_group(settings: NodeSettings, owner: Owner) -> str:
     if settings.group is None and settings.empty_data != "lost":
         return ""
-    from quorate.node.checks.other_groups import why_not_founded_anew  # noqa: PLC0415 - in groups
-
     return run_loop(lambda: _unless_stopped(partial(why_not_founded_anew, settings), owner))
 
 
 async def _hear_other_groups(settings: NodeSettings, node: Node) -> None:
-    from quorate.node.checks.other_groups import hear_other_groups  # noqa: PLC0415 - in groups
-
     for heard in await hear_other_groups(settings, node.server.service.group.directory()):
         node.server.control(heard)
 
@@ -330,8 +315,6 @@ def _work[T](
     task: Task[T], security: Security, listen: Address | None = None
 ) -> Callable[[], Coroutine[Any, Any, T]]:
     """A task of ``cluster/`` as a coroutine function."""
-    from quorate.node.runner import Runner  # noqa: PLC0415 - after logging works
-
     return partial(Runner(security.peers, listen).run, task)
 
 
@@ -346,8 +329,6 @@ async def _waiting[T](
     security: Security,
 ) -> T:
     """Like ``_unless_stopped``, while answering probes and reporting to the service manager."""
-    from quorate.node.admin.early_pages import early_pages  # noqa: PLC0415 - first start only
-
     async with early_pages(settings, security):
         manager = owner.service_manager()
         return await report_while_waiting(_unless_stopped(work, owner), manager)
@@ -397,8 +378,6 @@ def _checking(settings: NodeSettings, node: Node, disk: Disk, security: Security
 
 async def _confirm(settings: NodeSettings, node: Node, disk: Disk, security: Security) -> None:
     """Stop the node if it was removed; else save the ticket once it serves."""
-    from quorate.cluster.auto_id import confirm_membership  # noqa: PLC0415 - only with --id auto
-    from quorate.node.assemble import join_settings  # noqa: PLC0415
 
     def is_member() -> bool:
         waits_for_group = node.server.can_commit() and not node.server.is_serving()
@@ -422,8 +401,6 @@ def _profiling(path: Path | None) -> Iterator[None]:
     if path is None:
         yield
         return
-    from quorate.node.profiler import Profiler  # noqa: PLC0415 - rarely needed
-
     profiler = Profiler(path)
     profiler.start()
     try:

@@ -18,6 +18,7 @@ from quorate.protocol.directory import NOWHERE
 from quorate.protocol.groups import Pending
 from quorate.protocol.reconciling import GroupReport
 from quorate.service.server import CoordinationServer
+lazy from quorate.node.supervisor_client import supervise
 
 CHECK_SECONDS: Final = 0.1
 FOLLOWER_CHECK_SECONDS: Final = 0.5  # waking up is most of an idle node's cost
@@ -91,8 +92,6 @@ class SupervisorThread:
     def _run(self) -> None:
         while self._timer is not None:
             try:
-                from quorate.node.supervisor_client import supervise  # noqa: PLC0415 - see above
-
                 with asyncio.Runner() as runner:
                     while self._wake.wait() and self._timer is not None:
                         self._wake.clear()

@@ -22,6 +22,7 @@ RULES: list[Callable[[Source], list[Finding]]] = [
     determinism.set_iteration,
     style.unfinished,
     style.late_imports,
+    style.future_imports,
     style.glossary,
     style.test_sleeps,
     style.test_claims,

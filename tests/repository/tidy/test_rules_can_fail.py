@@ -23,6 +23,7 @@ Rule = Callable[[Source], list[Finding]]
 VIOLATIONS: list[tuple[Rule, str, str]] = [
     (style.late_imports, CLIENT, "def f():\n    import msgspec"),
     (style.late_imports, CLIENT, "def f(a):\n    with a:\n        importlib.import_module(a)"),
+    (style.future_imports, NODE, "from __future__ import annotations"),
     (determinism.banned_imports, PURE, "import time"),
     (determinism.banned_imports, PURE, "from os.path import join"),
     (determinism.banned_imports, PURE, "def f():\n    import random"),

@@ -39,6 +39,12 @@ ONLY_IN_NODES = ("src/quorate/objects/kept/", "src/quorate/objects/loading.py")
 """These import users' modules, which may take any time or fork themselves."""
 IMPORTING = re.compile(r"\b(import_module|__import__)$")
 
+ANNOTATIONS_AS_TEXT = (
+    *("objects/blocking.py", "simulation/workloads/object_classes.py"),  # stored source
+    *(f"consensus/study/{it}messages.py" for it in ("", "paxos/", "zab/")),  # their codec reads it
+    "pytest_plugin.py",
+)
+
 SLEEP_ALLOWED = (
     "tests/released/7f81bcd/programs/",  # users' programs, which poll real nodes
     "tests/process/",
@@ -79,6 +85,17 @@ def late_imports(source: Source) -> list[Finding]:
 
     visit(source.tree, is_late=False)
     return found
+
+
+def future_imports(source: Source) -> list[Finding]:
+    """Python defers annotations by itself; they are turned into text only where that is read."""
+    if not source.is_src or source.path.removeprefix("src/quorate/") in ANNOTATIONS_AS_TEXT:
+        return []
+    return [
+        source.find(node, "no import from __future__ is needed")
+        for node in source.tree.body
+        if isinstance(node, ast.ImportFrom) and node.module == "__future__"
+    ]
 
 
 def glossary(source: Source) -> list[Finding]:

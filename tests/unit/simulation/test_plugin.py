@@ -178,3 +178,18 @@ def test_what_the_test_gets_wrong_is_one_line(run, call, wrong):
     result.assert_outcomes(failed=1)
     assert wrong in output_of(result)
     assert "Traceback" not in output_of(result)
+
+
+def test_a_run_without_the_fixtures_imports_no_part_of_quorate(pytester):
+    """pytest reads the plugin's attributes and signatures, and its imports stay lazy."""
+    pytester.makepyfile(
+        """
+        import sys
+
+        def test_it():
+            assert "quorate.pytest_plugin" in sys.modules
+            heavy = ("quorate.lab", "quorate.testing", "quorate.client")
+            assert not [name for name in sys.modules if name.startswith(heavy)]
+        """
+    )
+    pytester.runpytest_subprocess().assert_outcomes(passed=1)

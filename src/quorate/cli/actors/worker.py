@@ -33,6 +33,7 @@ from quorate.objects.loading import import_classes
 from quorate.printable import printable_lines
 from quorate.protocol.actor_layout import TLS
 from quorate.stop_signals import exit_on_stop
+lazy from quorate.node.admin.server import AdminPages
 
 LINGER_SECONDS: Final = 2.0
 """How long the classes' own tasks, threads and exit handlers may delay the exit."""
@@ -206,8 +207,6 @@ async def _serve(
 
 
 async def _serve_pages(client: Client, serving: Worker, at: Address) -> asyncio.Server:
-    from quorate.node.admin.server import AdminPages  # noqa: PLC0415 - loads much of a node
-
     def why_not_ready() -> str:
         if not (hasattr(serving, "core") and serving.core.is_ready):
             return "it has not joined"

@@ -7,6 +7,7 @@ import click
 from quorate.cli.common.options import DIRECTORY
 from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError, UsageError
+lazy from quorate.cli.certs.dev_authority import make_certificates
 
 _NODES_MAX = 99
 
@@ -47,8 +48,6 @@ def dev(directory: Path, nodes: str, days: float) -> None:
     automatically.
     """
     members = parse_nodes(nodes)
-    from quorate.cli.certs.dev_authority import make_certificates  # noqa: PLC0415 - cryptography
-
     authority = make_certificates(directory, members, days)
     verb = "made" if authority.is_new else "kept"
     first = authority.pair(f"node-{min(members)}")

@@ -17,6 +17,7 @@ from quorate.cli.common.tls_options import TlsFiles, tls_options
 from quorate.cluster.addresses import Address
 from quorate.errors import DidNotHappen, NoQuorum, OutcomeUnknown, UsageError
 from quorate.node.settings.units import parse_addresses
+lazy from quorate.node.admin.tokens import read_tokens
 
 DEFAULT_ADMIN = "127.0.0.1:2381,127.0.0.1:2382,127.0.0.1:2383"
 _ASK_SECONDS = 5.0
@@ -55,8 +56,6 @@ def _remember(ctx: click.Context, parameter: click.Parameter, value: Path | None
 def _first_token(path: Path | None) -> str:
     if path is None:
         return ""
-    from quorate.node.admin.tokens import read_tokens  # noqa: PLC0415 - for a fast start
-
     tokens = read_tokens(path.expanduser(), is_secret=False)
     if not tokens:
         raise UsageError(f"--admin-token-file {path} has no token")

@@ -15,6 +15,10 @@ from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
 from quorate.stop_signals import exit_on_stop, hold_stop
+lazy from quorate.cli.serve.check import check_settings
+lazy from quorate.node import memory
+lazy from quorate.node.process import run_node
+lazy from quorate.node.settings.sources import load_settings
 
 _HELP = """Run one node in the foreground until SIGTERM.
 
@@ -46,18 +50,12 @@ def _run(
     given = {key: text for key, text in flags.items() if text is not None}
     file = Path(config) if config else None
     if check:
-        from quorate.cli.serve.check import check_settings  # noqa: PLC0415 - rarely needed
-
         raise SystemExit(check_settings(given, os.environ, file, as_json=as_json))
     if as_json:
         raise UsageError("--json requires --check; for JSON logs use --log-format json")
     exit_on_stop()  # already so, unless this program was started under another name
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the node serves and can reload
-    from quorate.node import memory  # noqa: PLC0415 - only when a node runs
-
     memory.begin_loading()  # imports dominate a small node's start-up time
-    from quorate.node.process import run_node  # noqa: PLC0415
-    from quorate.node.settings.sources import load_settings  # noqa: PLC0415
 
     def load() -> NodeSettings:
         return load_settings(given, os.environ, file)

@@ -23,6 +23,7 @@ from quorate.cli.shell.lines import read_lines, split_words
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
 from quorate.client import sync
 from quorate.errors import QuorateError, UsageError
+lazy from quorate.cli.shell.prompt import run_prompt
 
 REQUEST_TIMEOUT_MS = 10_000
 """Longer than an election, and short enough for interactive use."""
@@ -106,8 +107,6 @@ def command(
         if words:
             run_words(shell, list(words))
         elif is_terminal and sys.stdin.isatty():
-            from quorate.cli.shell.prompt import run_prompt  # noqa: PLC0415 - rarely needed
-
             run_prompt(shell, COMMANDS, run_line)
         else:
             assert isinstance(sys.stdin, TextIOWrapper)

@@ -4,11 +4,13 @@ Python's ``readline`` edits the line, completes it and keeps a history; where Py
 without it the prompt still works. Lines with passwords are not kept.
 """
 
+import atexit
 import contextlib
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
+lazy import readline
 
 import click
 
@@ -71,9 +73,6 @@ def _prepare(shell: Shell, commands: Mapping[str, click.Command]) -> None:
     Raises:
         ImportError: this Python has no readline.
     """
-    import atexit  # noqa: PLC0415
-    import readline  # noqa: PLC0415
-
     found: list[str] = []
 
     def children(place: str) -> list[str]:

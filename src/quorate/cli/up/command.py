@@ -29,6 +29,7 @@ from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import UsageError
 from quorate.node.settings.dns_settings import require_dns_extra
 from quorate.node.settings.object_settings import check_sources, parse_classes
+lazy from quorate.cli.certs.dev_authority import ensure_certificates
 
 _POLL_SECONDS_STARTING = 0.05
 _POLL_SECONDS = 0.25
@@ -293,8 +294,6 @@ def command(
 
 
 def _make_certificates(directory: Path, nodes: int) -> Path:
-    from quorate.cli.certs.dev_authority import ensure_certificates  # noqa: PLC0415 - cryptography
-
     ensure_certificates(directory, nodes)
     click.echo(
         f"TLS with certificates for development in {directory}; clients need ca.pem, client.pem "

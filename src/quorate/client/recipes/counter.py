@@ -1,7 +1,5 @@
 """A shared integer, stored as decimal digits as kazoo's ``Counter`` stores it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -18,7 +16,7 @@ if TYPE_CHECKING:
 class Counter:
     """A shared integer, made by ``Client.counter``. A missing or empty znode counts as 0."""
 
-    def __init__(self, client: Client, path: str, acl: Sequence[AclEntry]) -> None:
+    def __init__(self, client: "Client", path: str, acl: Sequence[AclEntry]) -> None:
         self.path = path
         self._client = client
         self._acl = acl

@@ -1,7 +1,5 @@
 """Leader election: a lock that is requested again whenever it is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
@@ -32,7 +30,7 @@ T = TypeVar("T")
 class Election:
     """Made by ``Client.election``. Candidates call ``run``; any client can ask who leads."""
 
-    def __init__(self, client: Client, engine: Engine, lock: Lock) -> None:
+    def __init__(self, client: "Client", engine: Engine, lock: Lock) -> None:
         self.path: str = lock.path
         self._client, self._engine = client, engine
         self._lock = lock

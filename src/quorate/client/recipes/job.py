@@ -3,8 +3,6 @@
 See docs/guides/jobs.md.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from functools import partial
@@ -54,7 +52,7 @@ class Job:
         work: Work | None,
         schedule: Schedule | None,
         *,
-        client: Client,
+        client: "Client",
         missed: Missed,
         retries: int = 0,
         timeout_ms: Duration | None = None,

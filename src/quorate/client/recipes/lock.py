@@ -1,7 +1,5 @@
 """Locks and semaphores, which differ only in how many contenders may be ahead of a holder."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
@@ -59,7 +57,7 @@ class Lock(Blocks):
 
     def __init__(
         self,
-        client: Client,
+        client: "Client",
         engine: Engine,
         contender: Callable[..., ContenderCore],
         timeout_ms: Duration | None,

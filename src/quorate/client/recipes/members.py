@@ -1,7 +1,5 @@
 """Group membership: which processes are alive, and what each says about itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
@@ -29,7 +27,7 @@ class Members:
     """A set of live processes, which a client can join, list or follow. See ``Client.members``."""
 
     def __init__(
-        self, client: Client, engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
+        self, client: "Client", engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
     ) -> None:
         self.path = path
         self._client, self._root = client, root

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/client.py: change that one.
 """The public client API: ``Client``, with one method per operation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -937,7 +935,7 @@ class Client:
         *,
         every_ms: Duration = 100,
         acl: Sequence[AclEntry] = OPEN_ACL,
-    ) -> Replica[T]:
+    ) -> "Replica[T]":
         """A replica whose updates cost no I/O: ``with client.merging("/a", Usage) as usage``.
 
         Args:
@@ -974,7 +972,7 @@ class Client:
         timeout_ms: Duration = 30_000,
         idempotency_key: str | None = None,
         delay_ms: Duration = 0,
-    ) -> ActorHandle[A]:
+    ) -> "ActorHandle[A]":
         """A handle for calling the actor with this class and key, which runs in one worker.
 
         Args:
@@ -988,7 +986,7 @@ class Client:
         with late_import():  # loads msgspec
             from quorate.client.actors import handles  # noqa: PLC0415
 
-        handle: ActorHandle[A] = handles.handle_of(
+        handle: "ActorHandle[A]" = handles.handle_of(
             handles.Scope(self._engine, self._root), key, cls, timeout_ms, delay_ms, idempotency_key
         )
         return handle

@@ -8,8 +8,6 @@ Invariants:
     * ``decode`` of anything else raises RemoteProtocolError
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Mapping
 from dataclasses import fields

@@ -16,8 +16,6 @@ Invariants:
     * the promise of a node in doubt counts only if all voters have answered (``raft/doubt.py``)
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from typing import Any, ClassVar, NamedTuple

@@ -6,8 +6,6 @@ because a primary proposes one entry per index and logs are written in order. So
 report where each epoch ends; the prospective leader then fetches the entries that it lacks.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import NamedTuple
 

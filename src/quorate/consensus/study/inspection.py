@@ -4,8 +4,6 @@ Nothing in an engine depends on this module. Raft's messages are described in
 ``raft/inspection.py``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorate.consensus.inspection import Purpose

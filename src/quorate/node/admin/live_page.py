@@ -22,6 +22,7 @@ from quorate.node.admin.request import AdminRequest, Answer, Page
 from quorate.node.admin.server import AdminPages
 from quorate.protocol.shards import ROOT_GROUP
 from quorate.tree.tree import Tree
+lazy from quorate.runpage.page import asset
 
 SHARDS_LISTED_MAX = 50
 
@@ -86,8 +87,6 @@ def _get(kind: str, body: Callable[[], str], request: AdminRequest) -> Answer:
 
 @cache
 def _page(name: str) -> str:
-    from quorate.runpage.page import asset  # noqa: PLC0415 - see the module
-
     page, *scripts = (
         Path(__file__).with_name(file).read_text(encoding="utf-8")
         for file in (f"{name}.html", "page_tools.js", f"{name}.js")

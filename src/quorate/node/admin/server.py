@@ -18,7 +18,9 @@ Invariant: no page is called before the access rule (``access.py``) has admitted
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+
+lazy import h11
 
 from quorate.errors import InvariantBroken
 from quorate.events import ADMIN_REQUEST_FAILED
@@ -31,9 +33,6 @@ from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.prometheus import CONTENT_TYPE
 from quorate.service.monitoring.status import without_paths
 from quorate.transports.failures import NO_TLS_HERE, TLS_RECORD
-
-if TYPE_CHECKING:
-    import h11
 
 _HEAD_BYTES_MAX = 16 << 10
 _BODY_BYTES_MAX = 64 << 10
@@ -124,8 +123,6 @@ class AdminConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Take a place and start the request timeout."""
-        import h11  # noqa: PLC0415 - see the module's docstring
-
         self._transport = cast("asyncio.Transport", transport)
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_BYTES_MAX)
         loop = asyncio.get_running_loop()
@@ -146,8 +143,6 @@ class AdminConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Answer as soon as the request is complete or refused."""
-        import h11  # noqa: PLC0415 - see the module's docstring
-
         if self._is_answering():
             return
         if data[0] == TLS_RECORD and not self._request.method:  # no request begins with this byte
@@ -177,8 +172,6 @@ class AdminConnection(asyncio.Protocol):
 
     def _take(self, event: object) -> bool:
         """Handle one h11 event; False when more bytes are needed."""
-        import h11  # noqa: PLC0415 - see the module's docstring
-
         if isinstance(event, h11.Request):
             self._admit(event)
         elif isinstance(event, h11.Data):
@@ -236,8 +229,6 @@ class AdminConnection(asyncio.Protocol):
             self._fail(error)
 
     def _answer(self, code: int, content_type: str, body: bytes) -> None:
-        import h11  # noqa: PLC0415 - see the module's docstring
-
         headers = [
             ("Content-Type", content_type),
             ("Content-Length", str(len(body))),

@@ -21,6 +21,7 @@ from quorate.protocol.directory import NOWHERE, Directory, from_settings
 from quorate.protocol.shards import ROOT_GROUP
 from quorate.service.controls import OtherGroup
 from quorate.transports.dialling import dial
+lazy from quorate.node.supervisor_client import tls_for
 
 _ASK_SECONDS: Final = 2.0
 _FURTHER_SECONDS: Final = 0.1
@@ -106,8 +107,6 @@ async def hear_other_groups(settings: NodeSettings, directory: Directory) -> lis
 def _ask_others(settings: NodeSettings, directory: Directory) -> list[Awaitable[_Answer]]:
     context = None
     if settings.tls.client_tls_listen:
-        from quorate.node.supervisor_client import tls_for  # noqa: PLC0415 - imports the client
-
         context = tls_for(settings, directory.get(settings.group or 0, NOWHERE).hosts)
     others: list[tuple[int, Address]] = []
     for group, servers in directory.items():

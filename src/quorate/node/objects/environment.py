@@ -7,6 +7,7 @@ takes the present ones for them.
 import sys
 from collections.abc import Iterable
 from functools import lru_cache
+lazy from importlib import metadata
 
 from quorate.storage.code_folder import ENVIRONMENT_NAME, CodeFolder
 
@@ -55,8 +56,6 @@ class Environment:
 
 @lru_cache(maxsize=1)
 def _distributions() -> dict[str, list[str]]:
-    from importlib import metadata  # noqa: PLC0415 - slow, and most classes use no library
-
     found = metadata.packages_distributions().items()
     return {library: sorted(filter(None, names)) for library, names in found}
 
@@ -64,8 +63,6 @@ def _distributions() -> dict[str, list[str]]:
 def _version_of(name: str) -> str:
     if name == _PYTHON:
         return f"{sys.version_info.major}.{sys.version_info.minor}"
-    from importlib import metadata  # noqa: PLC0415 - likewise
-
     try:
         return str(metadata.version(name))
     except metadata.PackageNotFoundError:

@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate import events
 from quorate.errors import ClassMissing, DiskFailed
@@ -18,10 +18,9 @@ from quorate.node.objects.environment import Environment
 from quorate.node.objects.versions import Version, Versions
 from quorate.objects.own_files import OwnFile, is_shipped
 from quorate.storage.code_folder import CodeFolder
-
-if TYPE_CHECKING:
-    from quorate.objects.classes import ObjectClass
-    from quorate.service.server import CoordinationServer
+lazy from quorate.objects.classes import ObjectClass, register
+lazy from quorate.objects.kept.importing import ConstantDiffers, import_class
+lazy from quorate.service.server import CoordinationServer
 
 CHECK_SECONDS: Final = 0.25
 
@@ -113,8 +112,6 @@ class KeptClasses:
         """Called when ``kind`` is first imported, for the version in ``file``, from ``place``."""
 
     def _import(self, file: str, version: Version) -> ObjectClass:
-        from quorate.objects.kept.importing import ConstantDiffers  # noqa: PLC0415 - after an edit
-
         needs = f"the cluster's data needs the class in {self._folder.path / file}"
         files = self._versions.texts(file, version)
         if files is None:
@@ -146,9 +143,6 @@ class KeptClasses:
 
 
 def _register(version: Version, files: list[OwnFile], *, is_program: bool) -> ObjectClass:
-    from quorate.objects.classes import register  # noqa: PLC0415 - loads msgspec
-    from quorate.objects.kept.importing import import_class  # noqa: PLC0415 - only after an edit
-
     cls = import_class(
         version.qualname, files, version.constants, is_program=is_program, was_main=version.was_main
     )

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.cluster import steps
 from quorate.cluster.founding import ask_founders
@@ -35,9 +35,7 @@ from quorate.storage.settings import StorageSettings
 from quorate.storage.snapshot import SnapshotStore
 from quorate.storage.snapshot_file import SnapshotFile, read_snapshot_file
 from quorate.tree.tree import Tree
-
-if TYPE_CHECKING:
-    from quorate.objects.classes import ObjectClass
+lazy from quorate.objects.classes import ObjectClass
 
 WAIT_SECONDS: Final = 10
 _PAUSE_SECONDS: Final = 0.2

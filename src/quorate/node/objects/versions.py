@@ -13,13 +13,11 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorate.objects.own_files import MAIN_NAMES, OwnFile, fingerprint_of
 from quorate.storage.code_folder import CodeFolder
-
-if TYPE_CHECKING:
-    from quorate.objects.classes import ObjectClass
+lazy from quorate.objects.classes import ObjectClass
 
 VERSIONS_MAX: Final = 50
 

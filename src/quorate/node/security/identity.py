@@ -13,13 +13,11 @@ Pure; TLS has already verified the signature and the validity period.
 
 from collections.abc import Mapping
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from asyncio import BaseTransport
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.x509 import subject_of
-
-if TYPE_CHECKING:
-    from asyncio import BaseTransport
 
 NODE_NAME = "quorate:node:"
 

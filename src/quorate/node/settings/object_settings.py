@@ -3,22 +3,20 @@
 import os
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.errors import SettingsError
 from quorate.node.settings.setting import Setting
 from quorate.storage.code_folder import CODE_NAME
-
-if TYPE_CHECKING:
-    from quorate.objects.classes import ObjectClass
+lazy from quorate.node.objects.versions import file_of
+lazy from quorate.objects.classes import ObjectClass
+lazy from quorate.objects.loading import load_classes
 
 
 def parse_classes(text: str) -> tuple[ObjectClass, ...]:
     """Import the classes in a list; ``check_sources`` comes next."""
     if text.strip() in ("", "none"):
         return ()
-    from quorate.objects.loading import load_classes  # noqa: PLC0415 - loads msgspec
-
     return load_classes(text)
 
 
@@ -28,8 +26,6 @@ def check_sources(classes: tuple[ObjectClass, ...], *directories: Path) -> None:
     A stricter check in a later release must not lock a cluster out of its data.
     """
     for kind in classes:
-        from quorate.node.objects.versions import file_of  # noqa: PLC0415 - only with classes
-
         if not any(map(os.path.exists, (data / CODE_NAME / file_of(kind) for data in directories))):
             kind.check_source()
 

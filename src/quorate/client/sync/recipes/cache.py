@@ -4,8 +4,6 @@
 The rules are in ``client/core/recipes/cache.py``.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -62,7 +60,7 @@ class Cache:
     """
 
     def __init__(
-        self, client: Client, engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
+        self, client: "Client", engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
     ) -> None:
         self.path, self._wire_path = path, encode_path(path, root)
         if not inherits(acl):

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/recipes/election.py: change that one.
 """Leader election: a lock that is requested again whenever it is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
@@ -33,7 +31,7 @@ T = TypeVar("T")
 class Election:
     """Made by ``Client.election``. Candidates call ``run``; any client can ask who leads."""
 
-    def __init__(self, client: Client, engine: Engine, lock: Lock) -> None:
+    def __init__(self, client: "Client", engine: Engine, lock: Lock) -> None:
         self.path: str = lock.path
         self._client, self._engine = client, engine
         self._lock = lock

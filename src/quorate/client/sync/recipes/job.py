@@ -4,8 +4,6 @@
 See docs/guides/jobs.md.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from functools import partial
@@ -55,7 +53,7 @@ class Job:
         work: Work | None,
         schedule: Schedule | None,
         *,
-        client: Client,
+        client: "Client",
         missed: Missed,
         retries: int = 0,
         timeout_ms: Duration | None = None,

@@ -1,8 +1,6 @@
 # Written by tools/sync_twin.py from client/recipes/lock.py: change that one.
 """Locks and semaphores, which differ only in how many contenders may be ahead of a holder."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -60,7 +58,7 @@ class Lock(Blocks):
 
     def __init__(
         self,
-        client: Client,
+        client: "Client",
         engine: Engine,
         contender: Callable[..., ContenderCore],
         timeout_ms: Duration | None,

@@ -4,8 +4,6 @@
 See docs/guides/merging.md.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -67,7 +65,7 @@ class Replica[T]:
 
     def __init__(
         self,
-        client: Client,
+        client: "Client",
         engine: Engine,
         shared: dict[Name, ReplicaCore],
         ended: dict[Name, ReplicaCore],

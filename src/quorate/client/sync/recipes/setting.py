@@ -6,8 +6,6 @@ no event has come since it was read. Callers replace it whole and take no lock; 
 outdated copy does no harm, because the next caller sees the newer event.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
 from quorate.client.config.address import Duration, encode_path
@@ -63,7 +61,7 @@ class Setting(Changes[T]):
     Made by ``Client.follow`` with a type or ``decode``.
     """
 
-    def __init__(self, client: Client, engine: Engine, decoding: Decoding[T], root: str) -> None:
+    def __init__(self, client: "Client", engine: Engine, decoding: Decoding[T], root: str) -> None:
         self.path, self._wire_path = decoding.path, encode_path(decoding.path, root)
         self._client, self._decoding = client, decoding
         self._begin(engine)

@@ -9,8 +9,6 @@ A full disk may write the hard state ahead of the entries. So a mark counts only
 its entry, and is dropped only when a mark or an entry that supersedes it is durable.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from quorate.consensus.log import Log

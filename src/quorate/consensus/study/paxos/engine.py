@@ -14,8 +14,6 @@ Source: Lamport 2001, Paxos Made Simple (section numbers without a name); Chandr
 Redstone 2007, Paxos Made Live.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from quorate.consensus.engine import Effects, Message

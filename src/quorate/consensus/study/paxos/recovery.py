@@ -8,8 +8,6 @@ An orphan was never chosen. Acceptors accept slots in order, so a majority that 
 ballot also accepted its predecessor in that ballot, and ``recover`` would have kept both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

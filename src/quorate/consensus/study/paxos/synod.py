@@ -10,8 +10,6 @@ their runs with three acceptors and three ballots.
 Invariant (P2): if a value is chosen, every higher ballot proposes that value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -16,8 +16,6 @@ Source: Junqueira, Reed and Serafini 2011, §IV. Steps are named f.1.1 (follower
 and l.1.1 (leader).
 """
 
-from __future__ import annotations
-
 from quorate.consensus.engine import NO_LEADER, Message
 from quorate.consensus.raft import follower
 from quorate.consensus.raft.leader_state import LeaderState

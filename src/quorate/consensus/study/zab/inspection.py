@@ -4,8 +4,6 @@ Nothing in an engine depends on this module. The messages of ``raft/`` are descr
 ``raft/inspection.py``.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Final
 
