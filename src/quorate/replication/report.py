@@ -43,7 +43,7 @@ class Report:
         epoch: in which it leads; 0 if it does not.
         verdict: a leader's.
         release: which it runs.
-        signs: a leader's, against the health of members; None if its release tells none.
+        signs: a leader's, against the health of members; None in a follower's report.
     """
 
     condition: str

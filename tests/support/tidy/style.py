@@ -46,11 +46,11 @@ ANNOTATIONS_AS_TEXT = (
 )
 
 SLEEP_ALLOWED = (
-    "tests/released/7f81bcd/programs/",  # users' programs, which poll real nodes
+    "tests/released/4e41465d/programs/",  # users' programs, which poll real nodes
     "tests/process/",
     "tests/faults/",
     "tests/conformance/",
-    "tests/support/harness.py",
+    *("tests/support/alone.py", "tests/support/harness.py", "tests/support/signals.py"),
 )
 VIRTUAL_LOOP_IMPORT = re.compile(
     r"(?m)^from (support\.virtual_time|simulation\.actors\.stage|\S+\.model\.event_loop) import"
