@@ -91,7 +91,7 @@ def check(cluster: MovedCluster, edited: dict[str, str], expected: Any, part: st
     for node in cluster.nodes.values():
         wait_until(lambda node=node: "new" in values(node.server, then)["/queue"], PATIENCE, "new")
         assert values(node.server, then) == then
-        assert "objects/released" in node.log
+        assert "migration/released" in node.log
         assert "object_repaired" not in node.log
     for text, result in expected["afterwards"][part]:
         assert call(cluster.servers, text) == (result + 999 if text == "/counter add 1" else result)
