@@ -348,3 +348,4 @@ class IterationOverSet:
     def publish(self, text: str) -> None:
         for name in self.subscribers:
             self.outbox.append(f"{name}: {text}")
+        self.outbox.sort()  # a plain set has another order in every process

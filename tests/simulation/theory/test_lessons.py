@@ -103,8 +103,8 @@ def test_the_first_lesson_fails_if_the_backup_never_takes_over(monkeypatch):
 
 
 def test_an_experiment_fails_when_the_code_contradicts_it(monkeypatch):
-    """If classes were no longer checked, the lesson on determinism would not claim it."""
-    monkeypatch.setattr("quorate.lab.lessons.experiments.state_machines.register", id)
+    """If digests missed the hour, the lesson on determinism would not claim that they catch it."""
+    monkeypatch.delattr("quorate.lab.lessons.experiments.state_machines._StampedCells.digest")
     with pytest.raises(InvariantBroken, match="contradicts its conclusion"):
         lesson_named("determinism").run(lambda _: None)
 

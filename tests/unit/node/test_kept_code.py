@@ -34,7 +34,7 @@ class Till:
 def till(root: Path, price: object, top: str = "") -> ObjectClass:
     with imported(root, {"till.py": TEXT.format(price=price, top=top)}, "till:Till") as cls:
         kind = register(cls, is_checked=False)
-        kind.fingerprints()  # needs the module
+        _ = kind.level1  # needs the module
         return kind
 
 
@@ -142,15 +142,25 @@ def test_no_version_is_removed_beside_a_log_archive(
     assert start(data).find(b"Till", kinds[0].fingerprint) is not None
 
 
+def test_kept_code_is_found_by_its_fingerprint_of_level_1(tmp_path: Path) -> None:
+    """Its file does not list that number, so only a search for level 1 imports it to compare."""
+    data, old, new = tmp_path / "data", till(tmp_path, 1), till(tmp_path, 2)
+    start(data, old)
+    code, number = start(data, new), old.level1.fingerprint
+    assert code.find(b"Till", number) is None
+    assert code.find(b"Till", number, is_level_1=True).fingerprint == old.fingerprint
+    assert code.find(b"Till", number + 1, is_level_1=True) is None
+
+
 def test_findings_refuse_only_a_text_that_is_not_kept(tmp_path: Path) -> None:
     """A stricter check does not lock a node out of its data."""
-    data, kind = tmp_path / "data", till(tmp_path, "time.time()")
-    with pytest.raises(InvalidClass, match="reads the clock"):
+    data, kind = tmp_path / "data", till(tmp_path, "time.sleep(1)")
+    with pytest.raises(InvalidClass, match="NotYet"):
         check_sources((kind,), data)
     start(data, kind)
     check_sources((kind,), data)
     with pytest.raises(InvalidClass):
-        check_sources((till(tmp_path, "time.time() + 1"),), data)
+        check_sources((till(tmp_path, "time.sleep(2)"),), data)
 
 
 def test_the_stamp_names_what_has_changed_until_the_server_has_left_it(tmp_path: Path) -> None:

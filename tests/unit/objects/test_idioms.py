@@ -19,7 +19,6 @@ from support.story_replica import Replica
 REFUSED = {
     "BigInts": "an int of more than 64 bits",
     "CachedProperty": "functools.cached_property keeps state outside the fields",
-    "IterationOverSet": "self.subscribers is a set, whose order differs",
     "Itertools": "Itertools._numbers has a value that cannot be encoded",
 }
 """With a part of the error message."""

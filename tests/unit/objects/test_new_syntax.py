@@ -104,8 +104,8 @@ def test_a_merging_field_may_have_the_type_of_an_alias():
 def test_a_lazily_imported_library_is_checked(tmp_path):
     """The check sees the module, although no call has used it yet."""
     with (
-        shop(tmp_path, "lazy import random", "return random.random()") as cls,
-        pytest.raises(InvalidClass, match=r"random\.random differs"),
+        shop(tmp_path, "lazy import glob", "return glob.glob('*')") as cls,
+        pytest.raises(InvalidClass, match=r"glob\.glob uses the machine"),
     ):
         register(cls)
 

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from quorate.protocol.actor_records import State
+from support import ROOT
 from support.edited_values import Deployments, assert_refused, edited, project
 from support.projects import write_project
 from support.releases import release_environ
@@ -68,13 +69,21 @@ from quorate.objects.classes import register
 from quorate.objects.host import Host
 from quorate.objects.instance import Instance
 from quorate.objects.wire import NO_CALL
-from quorate.tree.objects.classes import switch_to
 from quorate.tree.tree import Tree
 tree = Tree(host=Host([kind := register(Book)]))
-tree.switch(run := switch_to(tree.state, kind, 1), 1, 0)
+tree.switch(run := switch_to(tree.state, kind), 1, 0)
 it = Instance.new(tree.state.classes[b"Book"], b"/book", NO_CALL)
 answers = [it.command(NO_CALL + name + b" \\xc1\\x80") for name in kind.methods]
 print([run[:7], answers, it.record(), it.data()])
+"""
+OLD_SWITCH = """
+from quorate.tree import classes
+switch_to = lambda state, kind: classes.switch_to(state, kind, 1)
+"""
+NEW_SWITCH = f"""
+import sys
+sys.path.append({str(ROOT / "tests")!r})
+from support.object_replicas import level_2_switch as switch_to
 """
 
 
@@ -92,9 +101,10 @@ def test_workers_of_both_releases_read_each_other(tmp_path: Path) -> None:
     assert run(tmp_path, ACTOR, new, is_old=True) == old != new
 
 
-def test_nodes_of_both_releases_agree_at_level_2(tmp_path: Path) -> None:
-    """On the switch, the answers and the stored bytes."""
-    assert run(tmp_path, NODE, is_old=True) == run(tmp_path, NODE, is_old=False)
+def test_a_replay_of_level_2_agrees_with_the_node_that_wrote_it(tmp_path: Path) -> None:
+    """On the shape of the class, the answers and the stored bytes."""
+    old = run(tmp_path, OLD_SWITCH + NODE, is_old=True)
+    assert run(tmp_path, NEW_SWITCH + NODE, is_old=False) == old
 
 
 def test_numbered_classes_are_not_guessed_after_an_edit(tmp_path: Path) -> None:
