@@ -45,10 +45,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     """``-n logical``: a worker per core. ``-n auto``: two, since real nodes mostly wait.
 
-    More make each test last longer, and its idle nodes use CPU time for as long.
+    One more fills the gaps with tests in virtual time (``order.py``). With still more, each test
+    would last longer, and its idle nodes would use CPU time for as long.
     """
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    return min((cores or 1) * (2 if config.option.numprocesses == "auto" else 1), WORKERS_MAX)
+    cores = cores or 1
+    return min(2 * cores + 1 if config.option.numprocesses == "auto" else cores, WORKERS_MAX)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

@@ -120,6 +120,7 @@ def test_the_cpu_of_a_write_is_measured_for_each_number_of_groups(tmp_path: Path
     assert [row["groups"] for row in results.rows if row["write_us"] > 0] == [1, 2, 4]
 
 
+@pytest.mark.lasts(seconds=90)
 def test_groups_are_measured_in_every_respect(tmp_path: Path) -> None:
     """The killed client has left a lock, and each of four groups holds a part of a spread path."""
     sizes = {
