@@ -4,7 +4,7 @@
 #   PYTHON=python3.15    which Python to make .venv from (default: the quickest one here)
 #   COMPILE=no           compile nothing beside the first cluster
 #   ARGS='--nodes 5'     further arguments for `quorate up`
-#   TESTS='-k lock'      further arguments for pytest, such as --few-seeds, --share 2/5, --minutes
+#   TESTS='-k lock'      further arguments for pytest, such as --few-seeds, --share 2/6, --minutes
 #   ARGS='--quick'       further arguments for `make bench`
 #   DOCS_PORT=8080       the port of `make docs-serve` (default: 8000)
 

@@ -90,6 +90,7 @@ def requests_to(ports):
 
 
 @pytest.mark.parametrize("framework", ["fastapi", "flask"])
+@pytest.mark.lasts(seconds=50)
 def test_a_web_application_under_faults(stage, framework):
     """Its job keeps every promise, and its locked requests never overlap."""
     ports = free_ports(2)
@@ -101,6 +102,7 @@ def test_a_web_application_under_faults(stage, framework):
     print(f"status codes (0: no answer): {dict(Counter(answers))}")
 
 
+@pytest.mark.lasts(seconds=50)
 def test_celery_under_faults(stage):
     """Each occurrence is sent once, and runs or is reported; tasks sent by hand wait their turn."""
     url = machines.broker(stage)
@@ -113,12 +115,14 @@ def test_celery_under_faults(stage):
     endure(stage, "celery")
 
 
+@pytest.mark.lasts(seconds=50)
 def test_apscheduler_under_faults(stage):
     """Three schedulers run each occurrence once, or log the gap."""
     stage.machines += [machines.apscheduler(stage) for _ in range(3)]
     endure(stage, "apscheduler")
 
 
+@pytest.mark.lasts(seconds=50)
 def test_cron_and_a_timer_under_faults(stage):
     """A machine with the crontab and one with the timer run each occurrence once."""
     lines = machines.crontab(stage), machines.unit(stage, "invoices.service")
@@ -126,6 +130,7 @@ def test_cron_and_a_timer_under_faults(stage):
     endure(stage, "cron and timer")
 
 
+@pytest.mark.lasts(seconds=50)
 def test_a_systemd_service_under_faults(stage):
     """One of three machines runs the mailer, and it always comes back."""
     stage.machines += [Machine([machines.unit(stage, "mailer.service")]) for _ in range(3)]

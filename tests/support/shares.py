@@ -1,4 +1,4 @@
-"""A pytest plugin: ``--share 2/5`` runs the second fifth of the tests of real processes.
+"""A pytest plugin: ``--share 2/6`` runs the second sixth of the tests of real processes.
 
 All other tests run in every share, and so do the tests in ``EVERY_SHARE``. The rest is dealt out
 case by case, so each share has a part of every subject. Cases that use a fixture of their module
@@ -14,7 +14,7 @@ import pytest
 
 from support.tiers import is_real
 
-EVERY_SHARE = ("tests/released/",)
+EVERY_SHARE = re.compile(r"tests/released/(?!test_programs\.py)")
 """A fault in the upgrade or in old data must not wait for its turn."""
 USUAL_SECONDS = 4
 
@@ -54,7 +54,7 @@ def sharing_a_fixture(item: pytest.Item) -> Hashable:
 def _read_share(text: str) -> tuple[int, int]:
     if (found := re.fullmatch(r"(\d+)/(\d+)", text)) and 1 <= int(found[1]) <= int(found[2]):
         return int(found[1]), int(found[2])
-    raise argparse.ArgumentTypeError(f"{text!r} is no share; write for example 1/5, or 5/5")
+    raise argparse.ArgumentTypeError(f"{text!r} is no share; write for example 1/6, or 6/6")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -74,9 +74,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """This runs after ``--tier`` and before ``-k``, which therefore picks from the same share."""
     if share := config.getoption("--share"):
         number, count = share
-        dealt = [
-            item for item in items if is_real(item) and not item.nodeid.startswith(EVERY_SHARE)
-        ]
+        dealt = [item for item in items if is_real(item) and not EVERY_SHARE.match(item.nodeid)]
         others = set(dealt) - set(deal(dealt, count, sharing_a_fixture)[number - 1])
         config.hook.pytest_deselected(items=[item for item in items if item in others])
         items[:] = [item for item in items if item not in others]
