@@ -325,7 +325,7 @@ class Node:
             self._close()
             raise
         self._peers.table.start()
-        self._object_watch.start()  # the first turn may replay a call that never returns
+        self._object_watch.start()  # before the first turn, which may replay old calls
         self._driver.start()
         if self._code is not None:
             self._code.start(self._server)
