@@ -16,6 +16,7 @@ A violation also names nodes and entries as data, for the run page: the method's
 Invariant: the catalogue is complete: a checker can only raise through a declared property.
 """
 
+from annotationlib import Format
 from collections.abc import Callable, Iterable
 from enum import Enum
 from functools import wraps
@@ -102,7 +103,9 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
         def check(self: J, /, *args: P.args, **kwargs: P.kwargs) -> None:
             detail = rule(self, *args, **kwargs)
             if detail is not None:
-                arguments = signature(rule).bind(self, *args, **kwargs).arguments
+                # Some annotations name what only type checkers import.
+                declared = signature(rule, annotation_format=Format.STRING)
+                arguments = declared.bind(self, *args, **kwargs).arguments
                 violation = Violation(declared, _located(detail, arguments), self)
                 for listener in LISTENERS:
                     listener(violation)
