@@ -199,6 +199,7 @@ def assert_agreement(cluster: Cluster) -> None:
         assert '"object_repaired"' not in node.log
 
 
+@pytest.mark.lasts(seconds=60)
 def test_a_cluster_with_tls_and_a_policy_is_upgraded_under_load(tmp_path: Path) -> None:
     """No call fails, nothing acknowledged is lost or done twice, and no lock has two holders."""
     from support.certificates import DevAuthority
@@ -221,6 +222,7 @@ def test_a_cluster_with_tls_and_a_policy_is_upgraded_under_load(tmp_path: Path) 
         assert_agreement(cluster)
 
 
+@pytest.mark.lasts(seconds=60)
 def test_groups_with_a_policy_are_upgraded_under_load(tmp_path: Path) -> None:
     """The same holds while transactions and moves go between an old group and an upgraded one."""
     with Groups(tmp_path, 2, 3, node_options(tmp_path)) as groups, imported_club(tmp_path) as club:
@@ -240,6 +242,7 @@ def test_groups_with_a_policy_are_upgraded_under_load(tmp_path: Path) -> None:
         assert_agreement(groups[2])
 
 
+@pytest.mark.lasts(seconds=60)
 def test_a_cluster_that_is_held_at_level_2_is_upgraded_under_load(tmp_path: Path) -> None:
     """The same holds, and the level rises once an upgraded node leads."""
     options = [*node_options(tmp_path), HELD]
