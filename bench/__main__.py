@@ -36,7 +36,7 @@ COMMANDS = {
     "plain-install": "30 s      the CPU of nodes that are not compiled and have no uvloop",
     "objects": "1 min     objects in an embedded member, beside PySyncObj",
     "object-costs": "2 min     CPU of a command in a node; pauses of an upgrade of 100,000 objects",
-    "user-classes": "90 s      the rate of a user's class in a runner, against that in the nodes",
+    "user-classes": "90 s      the rate of a user's class in a runner, against another checkout",
     "idle": "4 min     CPU of 1,000 idle jobs, caches or merging values; of a hold in a long queue",
     "dns-departure": "30 s      how long a killed member stays in the DNS answers, against 1 s",
     "read-modes": "2 min     what linearizable reads cost",

@@ -1,7 +1,7 @@
 """The peer protocol versions and the feature level that this process advertises.
 
 They are the release's (``protocol/peer.py``), unless a mixed-version test overrides them with
-``QUORATE_TEST_PEER_VERSIONS`` or ``QUORATE_TEST_LEVEL`` (docs/reference/compatibility.md). These
+``QUORATE_TEST_PEER_VERSIONS`` or ``QUORATE_TEST_LEVEL`` (docs/internals/wal-format.md). These
 are not settings, because a real node must not advertise what it cannot do.
 """
 

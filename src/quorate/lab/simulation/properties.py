@@ -104,8 +104,8 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
             detail = rule(self, *args, **kwargs)
             if detail is not None:
                 # Some annotations name what only type checkers import.
-                declared = signature(rule, annotation_format=Format.STRING)
-                arguments = declared.bind(self, *args, **kwargs).arguments
+                parameters = signature(rule, annotation_format=Format.STRING)
+                arguments = parameters.bind(self, *args, **kwargs).arguments
                 violation = Violation(declared, _located(detail, arguments), self)
                 for listener in LISTENERS:
                     listener(violation)
