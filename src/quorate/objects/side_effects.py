@@ -2,7 +2,7 @@
 
 A command may run twice or be undone, and another runner may take over at any time. So a class must
 not do I/O, sleep, start threads or keep state outside its fields. It may read clocks and draw
-random numbers, since the log carries what a call did.
+random numbers, since the log carries what a call did; a generator in a global is such a state.
 
 Names are resolved in their module, so aliases such as ``from time import sleep as s`` are seen.
 Users can suppress a finding with a comment.
@@ -14,6 +14,7 @@ import ast
 import copy
 import dataclasses
 import inspect
+import random
 import re
 import sys
 from collections.abc import Iterator
@@ -35,6 +36,10 @@ ADVICE: Final = (
 _ALLOW: Final = re.compile(r"#\s*quorate:\s*allow\b")
 
 _OUTSIDE: Final = "changes state outside the object; use a field"
+_GENERATOR: Final = (
+    "may be a generator that each runner begins in the same state, so its numbers would repeat; "
+    "use quorate.random()"
+)
 _PURE: Final = re.compile(
     r"sys\.(maxsize|maxunicode|float_info|intern)|pathlib\.(_local\.)?Pure.*"
     r"|socket\.(inet_.*|[hn]to[hn][ls])|queue\.(Empty|Full)|(os|posix)\.(urandom|getrandom)"
@@ -51,8 +56,10 @@ _FORBIDDEN: Final = {
     r"(thread|threading|asyncio|multiprocessing|concurrent|queue)\..*": (
         "is not needed: calls run one at a time, and wait with quorate.NotYet"
     ),
+    r"numpy\.random\.(?!.*default_rng).*": _GENERATOR,
     r"functools\.(cache|lru_cache|cached_property)": "keeps state outside the fields",
 }
+_FUNCTIONS_GENERATOR: Final = getattr(random.random, "__self__", None)
 _MUTATORS: Final = frozenset(
     (
         *("append", "appendleft", "extend", "insert", "add", "update", "setdefault", "pop"),
@@ -136,10 +143,18 @@ def _forbidden_names(unit: Unit) -> _Findings:
             continue
         elif isinstance(found, Iterator):
             yield node, _OUTSIDE
+        elif _is_copied_generator(getattr(found, "__self__", found)):
+            yield node, _GENERATOR
         elif not isinstance(found, ModuleType) and (
             reason := _why_forbidden(_full_name(found, node, unit))
         ):
             yield node, reason
+
+
+def _is_copied_generator(found: object) -> bool:
+    """After a fork, Python seeds only the generator behind the functions of ``random`` anew."""
+    is_fresh = isinstance(found, random.SystemRandom) or found is _FUNCTIONS_GENERATOR
+    return isinstance(found, random.Random) and not is_fresh
 
 
 def _why_forbidden(name: str) -> str:

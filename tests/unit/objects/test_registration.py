@@ -114,6 +114,27 @@ def test_clocks_random_numbers_and_the_order_of_sets_are_accepted(load: Load, bo
     assert load("import builtins" + box("return " + body)).findings == []
 
 
+@pytest.mark.parametrize(
+    ("text", "call"),
+    [
+        ("RNG = random.Random()", "RNG.getrandbits(60)"),
+        ("pick = random.Random(1).choice", "pick([1, 2])"),
+        ("import numpy.random", "numpy.random.randint(9)"),
+        ("import numpy.random; RNG = numpy.random.default_rng()", "RNG.random()"),
+    ],
+)
+def test_a_generator_in_a_global_is_refused(load: Load, text: str, call: str) -> None:
+    """Every runner is forked with its state, so a new runner would repeat the numbers."""
+    with pytest.raises(quorate.InvalidClass, match="its numbers would repeat"):
+        load(text + box("return " + call))
+
+
+def test_a_generator_that_is_seeded_anew_is_accepted(load: Load) -> None:
+    """One of the system, or one that the command makes."""
+    text = "import numpy.random; SAFE = random.SystemRandom()"
+    assert load(text + box("return SAFE.random(), numpy.random.default_rng()")).findings == []
+
+
 def test_harmless_code_is_accepted(load: Load) -> None:
     """Even where it resembles what is refused."""
     body = """\
