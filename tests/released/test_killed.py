@@ -108,6 +108,24 @@ def test_no_class_of_behaviour_1_changes_its_answers_in_silence(case: str, tmp_p
 
 
 @pytest.mark.process
+def test_an_edit_that_behaviour_1_cannot_run_is_held_back(tmp_path: Path) -> None:
+    """A node of 0.3.0, in this cluster or after going back, would fail at each of its calls."""
+    with killed_node("behaviour_1", tmp_path) as (node, _):
+        source, entries = tmp_path / CLASSES, "    entries: list["
+        added = f"    recent: deque[int] = field(default_factory=deque)\n{entries}"
+        text = source.read_text().replace(entries, added)
+        source.write_text(text.replace("import re\n", "import re\nfrom collections import deque\n"))
+        serve(node)
+
+        def is_held_back() -> bool:
+            waiting = {it["name"]: it["waiting"] for it in node.status()["objects"]}
+            return "is held back" in waiting["Plain"] and STEP in waiting["Plain"]
+
+        wait_until(is_held_back, PATIENCE, "the status gives the step")
+        assert call(node, "/plain add 1") == 81
+
+
+@pytest.mark.process
 def test_teams_go_on_under_their_policy(tmp_path: Path) -> None:
     """Passwords, grants, quotas, cursors, idempotency keys, reminders and pauses all still hold."""
 

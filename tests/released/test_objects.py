@@ -19,6 +19,7 @@ from quorate.cli.main import cli
 from released.opened import open_store
 from released.stored import MovedCluster
 from released.stored_objects import shell, values
+from support.harness import PATIENCE, wait_until
 
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/objects"))
 each_release = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
@@ -87,6 +88,23 @@ def test_nodes_go_on_with_the_objects_of_a_release(release: Path, tmp_path: Path
     """Three nodes find every field of every object, and serve the calls that were parked."""
     expected = unpack(release, tmp_path)
     with MovedCluster(tmp_path, (1, 2, 3), options(expected, tmp_path)) as cluster:
+        cluster.start()
+        check(cluster, expected["cluster"], expected["afterwards"]["cluster"])
+
+
+@pytest.mark.process
+def test_classes_leave_level_1_although_a_member_is_down(tmp_path: Path) -> None:
+    """Otherwise the nodes themselves would run their calls, and a slow one would stop them."""
+    expected = unpack(Path(__file__).parent / "7f81bcd", tmp_path)
+    with MovedCluster(tmp_path, (1, 2, 3), options(expected, tmp_path)) as cluster:
+        for number in (1, 2):
+            cluster.nodes[number].start()
+        cluster.wait_serving()
+
+        def has_no_switch_due() -> bool:
+            return not any(it["waiting"] for it in cluster.leader().status()["objects"])
+
+        wait_until(has_no_switch_due, PATIENCE, "no class waits for node 3")
         cluster.start()
         check(cluster, expected["cluster"], expected["afterwards"]["cluster"])
 

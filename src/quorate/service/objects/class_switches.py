@@ -10,7 +10,7 @@ state: stale offers can only stop a node that lacks the code, never make it appl
 differently.
 
 Invariants:
-    * a switch is proposed only after every member with data has offered the same code, and after
+    * a switch is proposed only after every member with data has offered the new code, and after
       that code has converted every object here, so that a faulty conversion stays out of the log
     * a class keeps the number of its behaviour until its code declares another
 """
@@ -39,6 +39,11 @@ NEWEST: Final = 1 << 40
 """Offers the code that the node was given."""
 RUNNING: Final = NEWEST + 1
 """Offers to leave feature level 1 with the code that the class runs there."""
+
+_NOT_FOR_BEHAVIOUR_1: Final = (
+    "the class has behaviour 1, by whose rules a node of 0.3.0 could not run this code; add "
+    "@quorate.behaviour(2) (docs/operations/compatibility.md)"
+)
 
 OFFERS: Final = (~3).to_bytes(8, signed=True)
 _OFFER: Final = Struct(">qqqq")
@@ -182,20 +187,29 @@ class ClassSwitches:
         self._offer_due_ms = 0
 
     def lacking(self, run: Switch, members: list[int], now_ms: int) -> list[int]:
-        """The members that have not recently offered this code."""
+        """The members that have not recently offered this code.
+
+        A class leaves feature level 1 without those that are silent. They need its code for their
+        logs anyway, and until then every node would run its calls, without a limit of time.
+        """
         version = run.version and (RUNNING if run.previous == run.version else NEWEST)
         key = _key(run.name, version)
-        having = [
+        fresh = {
+            node: it for node, (at_ms, it) in self._heard.items() if now_ms - at_ms <= FRESH_MS
+        }
+        return [
             node
-            for node, (at_ms, offers) in self._heard.items()
-            if now_ms - at_ms <= FRESH_MS and offers.get(key) == (run.fingerprint, 0)
+            for node in members
+            if node != self._node_id and (node in fresh or version != RUNNING)
+            if node not in fresh or fresh[node].get(key) != (run.fingerprint, 0)
         ]
-        return [node for node in members if node != self._node_id and node not in having]
 
     def is_imminent(self) -> bool:
         """Whether a class runs other code than this node's, and nothing is known to keep it so."""
         for name, kind in self._state.host.classes.items():
             active, key = self._state.classes.get(name), _key(name, NEWEST)
+            if active is not None and not active.lineage and not self._held_back.get(name):
+                return True
             if active is None or not active.lineage or active.fingerprint == kind.fingerprint:
                 continue
             offers = [each.get(key) for _, each in self._heard.values()]
@@ -293,6 +307,8 @@ class ClassSwitches:
         if not run.version:
             reason = classes.why_not_retired(state, name)
             is_done = not reason
+        elif run.behaviour == FIRST_BEHAVIOUR and self._kind(name).level1 is None:
+            is_done, reason = False, _NOT_FOR_BEHAVIOUR_1
         else:
             self._check_due_ms = 0
             if self._is_converting(name):  # the next code may lack the conversion that is due
