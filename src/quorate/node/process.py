@@ -5,6 +5,7 @@ A failure is logged once on standard error, with what to do about it.
 
 import asyncio
 import contextlib
+import gc
 import logging
 import os
 import secrets
@@ -239,6 +240,7 @@ def _try_old_calls(
     if not earlier and offered and all(kind.is_shipped for kind in offered):
         return
     path = trial_replay.replay(data, identity, offered, is_program=owner.is_program)
+    gc.collect()  # the replay's tree has cycles, which a serving node never frees (``memory.py``)
     if path and earlier:
         others = [
             str(address)
