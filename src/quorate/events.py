@@ -438,7 +438,7 @@ CLASS_BEHAVIOUR = Event(
     WARNING,
     "{advice}",
     "a replicated class is stored with behaviour 1, and needs `@quorate.behaviour(2)`",
-    key="name",
+    key="advice",
 )
 CLASS_ADVICE = Event(
     "class_advice",

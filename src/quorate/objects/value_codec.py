@@ -232,7 +232,7 @@ class ValueCodec:
         return self.pack(value, size_max)
 
     def pack_plain(self, value: Any, size_max: int) -> bytes:
-        """Encode a value for a receiver that may only read plain msgpack, such as an old release.
+        """Encode a value for a caller that has sent plain msgpack, and may read only that.
 
         The exact form is used only if the value has no plain form.
         """

@@ -221,7 +221,7 @@ def test_links_stand_and_carry_messages_in_order() -> None:
     async def story() -> None:
         async with pair() as (one, two):
             await eventually(lambda: one.server.events and two.server.events)
-            assert one.server.events == [("LinkOpened", 2, False, 3)]
+            assert one.server.events == [("LinkOpened", 2, 3)]
             assert one.network.linked() == [2]
             big = bytes(300_000)
             one.network.send([(2, 1, b"a"), (2, 2, big), (2, 1, b"")])
@@ -257,7 +257,7 @@ def test_a_lost_link_is_told_at_once_and_dialled_again() -> None:
             for incoming in list(two.network._incoming.values()):
                 incoming.transport.abort()
             await eventually(lambda: len(one.server.events) == 3)
-            opened = ("LinkOpened", 2, False, 3)
+            opened = ("LinkOpened", 2, 3)
             assert one.server.events == [opened, ("LinkClosed", 2), opened]
 
     run(story)

@@ -203,19 +203,13 @@ def test_the_annotation_converts_an_argument(make: Make, hint: str, text: str, t
     ("hint", "text"),
     [("Cat", "Lion('a')"), ("dict[str, Any]", "{'a': (Decimal(1), Cat('a'))}"), ("Any", "[(1,)]")],
 )
-def test_an_earlier_release_gets_what_it_has_always_got(make: Make, hint: str, text: str) -> None:
-    """As a caller, in the result; as a node, in the second try."""
+def test_a_plain_call_gets_a_plain_result(make: Make, hint: str, text: str) -> None:
+    """The shell and stored parked calls use that form."""
     it = make(hint)
     method, value = it.method, it.value(text)
     body = codec.encode({"value": method.prepare("value", value)})
     expected = wire.RESULT + codec.encode(method.prepare("return", value))
     assert method.answer(value, SIZE_MAX, body) == expected
-    asked, refusal = method.encode([value], {}), wire.failed("the arguments do not fit echo")
-    again = method.plain_fallback(asked, refusal, [value], {})
-    assert again == (b"echo " + body) * (EXACT in asked)
-    assert (
-        method.plain_fallback(asked, wire.failed("a quota would be exceeded"), [value], {}) == b""
-    )
 
 
 @pytest.mark.parametrize("hint", ["Cat", "Cat | None"])

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.objects import wire
 from quorate.objects.interface import raised
 from quorate.objects.raising import is_refusal
 from support.edited_values import ROLES, Code, Deployments, assert_refused, edited, project
@@ -112,12 +111,9 @@ def test_an_alias_renames_a_member(site: Deployments) -> None:
 
 
 def test_an_unreadable_result_does_not_say_that_nothing_happened(site: Deployments) -> None:
-    """Nor is a refused argument sent again by its number."""
+    """The command has run, although its caller lacks the member."""
     with site.running(old := project("Act", PARTS)) as code:
-        answer = code.write("result", member := code.value("Act.REFUND"))
-        refusal = wire.failed("the arguments do not fit the cluster's Box.echo(it)")
-        asked = code.method.encode([member], {})
-        assert not code.method.plain_fallback(asked, refusal, [member], {})
+        answer = code.write("result", code.value("Act.REFUND"))
     with (
         site.running(edited(old, "REFUND", "CLOSE")) as code,
         pytest.raises(quorate.OutcomeUnknown, match="has run"),

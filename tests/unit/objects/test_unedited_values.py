@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from quorate.objects import codec, wire
-from quorate.objects.interface import Method, raised
+from quorate.objects.interface import raised
 from quorate.objects.named_form import NamedReader
 from quorate.objects.plain_form import ANY
 from quorate.objects.values import Unfit
@@ -167,19 +167,6 @@ def test_only_a_stub_gets_numbers_for_classes_that_it_lacks(site: Deployments) -
     text = "[Act(2), Move(1, 2)]"
     assert site.carry(old, edited(new, *STUB), text, roles=roles) == {"[2, [1, 2]]"}
     assert_refused(site.carry(old, new, text, roles=roles), "Act")
-
-
-def test_a_stub_repeats_a_call_whose_class_level_2_lacks(site: Deployments) -> None:
-    """In the form that release 0.2 sends."""
-    with site.running(edited(project("Kind", COPIES), *STUB)) as stub:
-        asked = stub.method.encode(args := [stub.value("Kind(2)")], {})
-    with site.running(project("Act", TEXT)) as code:
-        cls = code.kind.cls
-        node = Method(cls, "echo", cls.echo, is_query=False, is_async=True, is_level_2=True)
-        with pytest.raises(Unfit) as found:
-            node.take(asked[5:])
-        refusal = wire.failed(f"the arguments do not fit the cluster's Box.echo(it): {found.value}")
-        assert node.take(stub.method.plain_fallback(asked, refusal, args, {})[5:])["it"].value == 2
 
 
 def test_the_callers_only_copy_of_an_exception_is_raised(site: Deployments) -> None:

@@ -65,7 +65,7 @@ _MARK: Final = struct.Struct(">BQQ")  # kind, epoch, index
 
 _VOTE: Final = struct.Struct(">BQQ??")  # kind, term, the request's term, pre-vote, granted
 _IN_DOUBT: Final = 1 << 63
-"""Set in the request's term, so that earlier releases ignore the reply as one to another vote."""
+"""Set in the request's term, where no term reaches: the voter is in doubt."""
 
 _CHUNK_HEADER: Final = struct.Struct(">BQQQQ?BI")
 """Kind, term, index, epoch, offset, last; lengths of identity and configuration."""

@@ -1,6 +1,6 @@
 """Decides which class of this code is meant by a name that other code has written.
 
-A class is written with its name and a *stamp*, which earlier releases ignore:
+A class is written with its name and a *stamp*, which stored values may lack:
 
     stamp    its origin; those of the other classes of that name; ``^`` and the name of each base
              and, in a call, ``=`` and a hash of the fields of a plain class or a model
@@ -18,7 +18,7 @@ from quorate.objects.declare import declared_name, unversioned
 from quorate.objects.own_files import MAIN_NAMES, importable_name
 
 UNKNOWN: Final = "?"
-"""The stamp of a class that an earlier release has written, with other code than this."""
+"""The stamp of a class that was stored without one, by other code than this."""
 
 _KEPT: Final = re.compile(r"^_kept\d+_|\._kept\d+_$")
 

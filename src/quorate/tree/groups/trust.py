@@ -58,7 +58,7 @@ class Trust:
         self.losses = kept[at:]
 
     def rows(self) -> list[bytes]:
-        """For snapshots and the digest; none while it is as in earlier releases."""
+        """For snapshots and the digest; none while it has its initial values."""
         zxids = (self.rejoined_floor, self.restored_zxid)
         if not (self.doubt or self.ballot or any(zxids) or self.losses):
             return []
