@@ -9,7 +9,6 @@ Invariant: only runners refuse, and the log has their answers. So all releases a
 
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -19,7 +18,7 @@ from msgspec.structs import astuple
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
 
-_STEP: Final = (
+STEP: Final = (
     "add @quorate.behaviour(2) to the class, and restart the nodes one at a time "
     "(docs/operations/compatibility.md)"
 )
@@ -44,7 +43,7 @@ def verdict_on(kind: ObjectClass) -> Verdict:
             return Verdict(
                 f"{start}. {file.name} uses {found[0].decode()}, and a call would not see the "
                 "context that a module has set, so commands, queries and set are refused. Set "
-                f"the context inside the methods, {_STEP}",
+                f"the context inside the methods, {STEP}",
                 refuses_changes=True,
                 refuses_queries=True,
             )
@@ -52,20 +51,18 @@ def verdict_on(kind: ObjectClass) -> Verdict:
         if check := _check_of(cls):
             return Verdict(
                 f"{start}. {check} would not check the changes of a command, so commands and set "
-                f"are refused. Make the commands check their own changes, {_STEP}",
+                f"are refused. Make the commands check their own changes, {STEP}",
                 refuses_changes=True,
             )
     return Verdict(
-        f"{start}, and runs with behaviour 2: values are not converted to their annotated types, "
-        f"shared values stay shared, and calls have a limit of steps. Test it, {_STEP}"
+        f"{start}. Its calls have a limit of steps, and a command is refused if it stores a value "
+        f"in two places or of another type than annotated. Test it, {STEP}"
     )
 
 
 def _record_classes(kind: ObjectClass) -> list[Any]:
     """The classes that behaviour 1 built again whenever it saved a state."""
-    with suppress(TypeError):  # an edit may have added types that msgspec does not know
-        return [kind.cls, *_classes_in(info.type_info(kind.cls), set())]
-    return [kind.cls, *kind.layout.records]
+    return [kind.cls, *_classes_in(info.type_info(kind.cls), set())]
 
 
 def _classes_in(part: object, seen: set[int]) -> Iterator[Any]:

@@ -43,7 +43,6 @@ CHECKS = {
     "Till.__post_init__": ("# more", "def __post_init__(self): pass"),
     "Till.__post_init__ ": ("class Till:", "class Till(Base):"),
     "Line.__post_init__": ("# more", "rows: dict[str, list[Row]] | None = None"),
-    "Line.__post_init__ ": ("# more", "rows: list[Line] | set[int] | None = None"),
     "validator of Price.cents": ("# more", "price: Price | None = None"),
 }
 
@@ -104,3 +103,44 @@ async def test_another_class_runs_and_is_named_once(cluster, ann):
     assert advice.startswith("Till has behaviour 1")
     assert "@quorate.behaviour(2)" in advice
     assert cluster.tree().state.classes[b"Till"].behaviour == 1
+
+
+DOCUMENT = """
+import enum
+class Phase(enum.StrEnum):
+    NEW = "new"
+    PAID = "paid"
+@quorate.behaviour(2)
+@dataclass
+class Till:
+    lines: list[str] = field(default_factory=list)
+    saved: list[list[str]] = field(default_factory=list)
+    phase: Phase = Phase.NEW
+    @quorate.command
+    def write(self, line: str) -> int:
+        self.lines.append(line)
+        return len(self.lines) + len(self.saved)
+    @quorate.command
+    def share(self) -> None:
+        self.saved.append(self.lines)
+    @quorate.command
+    def mistype(self) -> None:
+        self.phase = "paid"
+"""
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("size", [1, 2_000])
+@pytest.mark.parametrize("command", ["share", "mistype"])
+@with_runner
+async def test_a_command_fails_if_behaviour_1_would_have_altered_its_state(
+    cluster, ann, command, size
+):
+    """That made a copy of the list and a member of the text, so later answers would differ."""
+    till = ann.object("/till", await switch(cluster, declaring(1, DOCUMENT), "Till"))
+    assert [await till.write("x" * size) for _ in range(2)] == [1, 2]
+    with pytest.raises(quorate.CallFailed, match=f"{STEP}.*nothing changed"):
+        await getattr(till, command)()
+    assert await till.write("x") == 3
+    await switch(cluster, declaring(2, DOCUMENT), "Till")
+    await getattr(till, command)()

@@ -11,8 +11,10 @@ The node says when to load and drop them.
 from collections.abc import Callable
 from typing import Any, Final
 
+from quorate.late_imports import late_import
 from quorate.objects import work as w
 from quorate.objects.active import ActiveClass, load_instance
+from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.objects.host import Host
 from quorate.objects.imported import imported
 from quorate.objects.instance import Instance
@@ -347,14 +349,23 @@ def _loaded(active: ActiveClass, path: bytes, state: w.Carried) -> Any:
         old.bind()
         return old
     history = History(None, state.base, state.changes, state.shape, state.version)
-    live = LiveObject(active, path, history)
+    live = _live_type(active)(active, path, history)
     live.clock_offset_ms = state.clock_offset_ms
     return live
 
 
+def _live_type(active: ActiveClass) -> type[LiveObject]:
+    if active.behaviour != FIRST_BEHAVIOUR:
+        return LiveObject
+    with late_import():
+        from quorate.migration.checked_object import CheckedObject  # noqa: PLC0415 - old data
+
+    return CheckedObject
+
+
 def _live(it: Instance) -> LiveObject:
     """A live object that has not run a call yet, with the state of ``it``."""
-    live = LiveObject(it.active, it.path, it.history._replace(base=it.base(), calls=[]))
+    live = _live_type(it.active)(it.active, it.path, it.history._replace(base=it.base(), calls=[]))
     live.clock_offset_ms = it.clock_offset_ms
     return live
 
