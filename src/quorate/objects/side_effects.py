@@ -3,6 +3,7 @@
 A command may run twice or be undone, and another runner may take over at any time. So a class must
 not do I/O, sleep, start threads or keep state outside its fields. It may read clocks and draw
 random numbers, since the log carries what a call did; a generator in a global is such a state.
+``hash`` and ``id`` are refused, because a later call expects the same number from another runner.
 
 Names are resolved in their module, so aliases such as ``from time import sleep as s`` are seen.
 Users can suppress a finding with a comment.
@@ -46,6 +47,7 @@ _PURE: Final = re.compile(
 )
 _FORBIDDEN: Final = {
     r"time\.sleep": "would hold up other calls; raise quorate.NotYet(retry_ms=...)",
+    r"builtins\.(hash|id)": "differs in every runner; use hashlib, or a counter in a field",
     r"builtins\.(eval|exec|globals|__import__)|importlib\..*": "hides code from these checks",
     r"builtins\.(input|breakpoint)|io\.open|quorate\.client\.(?!errors|values).*"
     r"|(os|posix|sys|genericpath|pathlib|shutil|glob|tempfile|socket|ssl|select|subprocess|signal"
@@ -171,7 +173,7 @@ def _harmless(unit: Unit) -> Iterator[ast.AST]:
                 yield from ast.walk(annotation)
         if isinstance(node, ast.FunctionDef):
             inside = [each for each in ast.walk(node) if isinstance(each, ast.Name)]
-            bound = _bound_otherwise(node)
+            bound = _bound_otherwise(node) | ({"hash", "id"} if node.name == "__hash__" else set())
             yield from (each for each in inside if each.id in bound)
             decorators = [getattr(each, "func", each) for each in node.decorator_list]
             if node not in methods or staticmethod in map(unit.resolve, decorators):

@@ -106,12 +106,12 @@ def test_helpers_in_neighbouring_files_are_read_too(load: Load, tmp_path: Path) 
     [
         "time.time(), clock(), datetime.datetime.now(), time.localtime(), time.strftime('%Y')",
         "random.choice([1]), draw(), uuid.uuid4(), os.urandom(4), random.Random()",
-        "hash('a'), builtins.id(self), [*self.names], self.names.pop()",
+        "[*self.names], self.names.pop()",
     ],
 )
 def test_clocks_random_numbers_and_the_order_of_sets_are_accepted(load: Load, body: str) -> None:
     """One runner runs a command, and the log has its changes."""
-    assert load("import builtins" + box("return " + body)).findings == []
+    assert load(box("return " + body)).findings == []
 
 
 @pytest.mark.parametrize(
@@ -127,6 +127,13 @@ def test_a_generator_in_a_global_is_refused(load: Load, text: str, call: str) ->
     """Every runner is forked with its state, so a new runner would repeat the numbers."""
     with pytest.raises(quorate.InvalidClass, match="its numbers would repeat"):
         load(text + box("return " + call))
+
+
+@pytest.mark.parametrize("call", ["hash('a') % 64", "builtins.id(self)"])
+def test_numbers_that_last_only_as_long_as_a_process_are_refused(load: Load, call: str) -> None:
+    """After a restart, or on another node, a value would be looked for in another bucket."""
+    with pytest.raises(quorate.InvalidClass, match="differs in every runner"):
+        load("import builtins" + box("return " + call))
 
 
 def test_a_generator_that_is_seeded_anew_is_accepted(load: Load) -> None:

@@ -48,7 +48,7 @@ def read_password(file: BinaryIO) -> str:
     data = read_at_most(file, _BYTES_MAX)
     if data is None:
         raise ValueError(f"it has more than {_BYTES_MAX} bytes")
-    text = decode_text(data, "the password").strip("\r\n")
+    text = decode_text(data, str(getattr(file, "name", "input"))).strip("\r\n")
     if not text.strip() or "\n" in text:
         raise ValueError("it must have the password alone, on one line")
     return text
