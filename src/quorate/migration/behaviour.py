@@ -55,8 +55,8 @@ def verdict_on(kind: ObjectClass) -> Verdict:
                 refuses_changes=True,
             )
     return Verdict(
-        f"{start}. Its calls have a limit of steps, and a command is refused if it stores a value "
-        f"in two places or of another type than annotated. Test it, {STEP}"
+        f"{start}. Its calls have a limit of steps, and a command is refused if behaviour 1 would "
+        f"have converted or copied a value of its state. Test it, {STEP}"
     )
 
 

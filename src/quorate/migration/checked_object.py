@@ -12,9 +12,9 @@ from quorate.objects.runner.live import LiveObject
 from quorate.objects.wire import BASE_BYTES_MAX
 
 _DIFFERS: Final = (
-    "the class has behaviour 1, which this release lacks. That would have converted a value of "
-    "this state to its annotated type, or copied one that is stored in two places. Make the "
-    f"commands do that themselves, {STEP}"
+    "the class has behaviour 1, which this release lacks. That would have altered this state: it "
+    "converted values to their annotated types and datetimes to UTC, and copied an object that is "
+    f"stored twice or is a module's constant. If the class does not rely on that, {STEP}"
 )
 
 

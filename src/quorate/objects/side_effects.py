@@ -2,7 +2,7 @@
 
 A command may run twice or be undone, and another runner may take over at any time. So a class must
 not do I/O, sleep, start threads or keep state outside its fields. It may read clocks and draw
-random numbers, since the log carries what a call did; a generator in a global is such a state.
+random numbers, since the log carries what a call did; a global generator is such a state.
 ``hash`` and ``id`` are refused, because a later call expects the same number from another runner.
 
 Names are resolved in their module, so aliases such as ``from time import sleep as s`` are seen.
@@ -75,6 +75,7 @@ def findings(source: Source, queries: set[str]) -> list[str]:
     found: dict[tuple[str, int, str], str] = {}
     for unit in source.units:
         here, allowed = [*_forbidden_names(_with_imports(unit))], _allowed_lines(unit)
+        here += _class_generators(unit)
         for function in unit.functions():
             here += _writes(function, unit, source.cls, queries)
         for node, reason in here:
@@ -145,7 +146,7 @@ def _forbidden_names(unit: Unit) -> _Findings:
             continue
         elif isinstance(found, Iterator):
             yield node, _OUTSIDE
-        elif _is_copied_generator(getattr(found, "__self__", found)):
+        elif _is_copied_generator(found):
             yield node, _GENERATOR
         elif not isinstance(found, ModuleType) and (
             reason := _why_forbidden(_full_name(found, node, unit))
@@ -153,8 +154,20 @@ def _forbidden_names(unit: Unit) -> _Findings:
             yield node, reason
 
 
+def _class_generators(unit: Unit) -> _Findings:
+    for node in unit.tree.body if isinstance(unit.tree, ast.ClassDef) else ():
+        if isinstance(node, (ast.Assign, ast.AnnAssign)):
+            names = node.targets if isinstance(node, ast.Assign) else [node.target]
+            if any(_is_copied_generator(vars(unit.thing).get(ast.unparse(it))) for it in names):
+                yield node, _GENERATOR
+
+
 def _is_copied_generator(found: object) -> bool:
     """After a fork, Python seeds only the generator behind the functions of ``random`` anew."""
+    if inspect.isroutine(found):
+        found = getattr(found, "__self__", None)
+    if type(found).__module__.startswith("numpy.random"):
+        return True
     is_fresh = isinstance(found, random.SystemRandom) or found is _FUNCTIONS_GENERATOR
     return isinstance(found, random.Random) and not is_fresh
 

@@ -136,6 +136,20 @@ def test_numbers_that_last_only_as_long_as_a_process_are_refused(load: Load, cal
         load("import builtins" + box("return " + call))
 
 
+@pytest.mark.parametrize("made", ["random.Random()", "numpy.random.default_rng()"])
+def test_a_generator_in_a_class_variable_is_refused(load: Load, made: str) -> None:
+    """It is copied into every runner like a global."""
+    text = box("return self._rng.random()").replace("Box:\n", f"Box:\n    _rng = {made}\n")
+    with pytest.raises(quorate.InvalidClass, match="its numbers would repeat"):
+        load("import numpy.random" + text)
+
+
+def test_a_global_with_attributes_of_its_own_is_not_asked_whether_it_is_one(load: Load) -> None:
+    """Its ``__getattr__`` may raise anything."""
+    text = "class Dotted(dict):\n    def __getattr__(self, name): return self[name]\n"
+    assert load(text + "OPTIONS = Dotted(size=1)" + box("return len(OPTIONS)")).findings == []
+
+
 def test_a_generator_that_is_seeded_anew_is_accepted(load: Load) -> None:
     """One of the system, or one that the command makes."""
     text = "import numpy.random; SAFE = random.SystemRandom()"

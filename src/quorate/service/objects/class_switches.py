@@ -189,8 +189,8 @@ class ClassSwitches:
     def lacking(self, run: Switch, members: list[int], now_ms: int) -> list[int]:
         """The members that have not recently offered this code.
 
-        A class leaves feature level 1 without those that are silent. They need its code for their
-        logs anyway, and until then every node would run its calls, without a limit of time.
+        A class leaves feature level 1 without those that are silent. Until then every node would
+        run its calls, without a limit of time. One that returns with other files serves no client.
         """
         version = run.version and (RUNNING if run.previous == run.version else NEWEST)
         key = _key(run.name, version)
