@@ -20,6 +20,7 @@ import inspect
 import itertools
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -125,6 +126,9 @@ class _Forker:
             "environ": environ,
             "cwd": str(Path(options.get("cwd", "")).absolute()),
             "is_session": options.get("start_new_session", False),
+            "ignored": [
+                it for it in signal.valid_signals() if signal.getsignal(it) is signal.SIG_IGN
+            ],
             "group": options.get("process_group", os.getpgrp()),
         }
         pure = environ.get(VARIABLE, "")

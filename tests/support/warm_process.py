@@ -66,6 +66,9 @@ def _become_the_command(descriptors: list[int]) -> None:
             os.setsid()
         else:
             os.setpgid(0, request["group"])
+        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM):
+            usual = signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL
+            signal.signal(number, signal.SIG_IGN if number in request["ignored"] else usual)
         os.chdir(request["cwd"])
         os.environ.clear()
         os.environ.update(request["environ"])
