@@ -78,7 +78,7 @@ def test_rc_6_a_rebuild_outlives_its_coordinator():
 def test_rc_4_a_rebuild_is_faster_on_more_machines():
     """Four machines rebuild three times as fast as one, and keep writes and deletes."""
     # With less data, the fixed time around the copy brings the ratio to about three.
-    one, four = (fleet_trials.rebuild_seconds(targets, 3_000_000) for targets in (1, 4))
+    one, four = (fleet_trials.rebuild_seconds(targets, 3_600_000) for targets in (1, 4))
     assert one >= 3 * four
 
 

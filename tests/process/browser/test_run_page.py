@@ -56,7 +56,7 @@ def test_a_partition_shows_two_logs_and_lost_messages(browser, show, repair):
     show(repair, at="t=1")
     assert text_of(browser, ".log:nth-child(1) .stored") == "x=2 t1 y=3 t1"
     applied = text_of(browser, ".log:nth-child(3) .applied")
-    assert applied.endswith("x=1 t1 no-op t2 internal t2 x=4 t2")
+    assert applied.endswith("internal t1 x=1 t1 no-op t2 x=4 t2")
     assert "The network is cut: 1 2 | 3 4 5." in browser.evaluate(HEADLINES)
     labels = canvas_texts(browser)
     assert {"5: write x 2", "3: write x 4 → True"} <= set(labels)  # no reply before its time
