@@ -321,8 +321,8 @@ def without_check(place):
 CHECKS = {
     test_outsiders_get_nothing_from_a_few_znodes: """
         adoption._presence cache_locks.survey commit._admit_parts commit._decide commit._end_turn
-        commit._prepare commit._turn cuts.apply_cut hand_over.reshard merging.find
-        object_calls.apply_call object_calls.ask reads._count reads._exists reads._list reads.find
+        commit._prepare commit._turn cuts.apply_cut hand_over.reshard exchanges.find
+        calls.apply_call calls.ask reads._count reads._exists reads._list reads.find
         reads.read teams.scope_of view_reads._find view_reads.read watch_requests._is_granted
         watches._granted watches.fire writes._pass_gate writes._pass_gate_to_delete writes.check
         writes.check_unchanged writes.raise_counter writes.set_acl writes.set_data
@@ -331,7 +331,7 @@ CHECKS = {
     test_outsiders_neither_see_nor_end_what_is_under_way: """
         reads._pending reads.granted_in hand_over.encode_moves
     """,
-    test_a_reader_changes_nothing: "merging.apply_exchange",
+    test_a_reader_changes_nothing: "exchanges.apply_exchange",
     test_outsiders_get_nothing_from_a_node_without_a_quorum: "relay.answer",
 }
 

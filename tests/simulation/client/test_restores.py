@@ -367,7 +367,7 @@ def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(monkeypatch):
 
     @restored(nodes=3, objects=SHIPPED, replica={"level_offered": 1})
     async def scenario(cluster, ann):
-        await ann.object("/k", SharedKeyValue).set("key", b"")
+        await ann.create("/before")
         await back_up(cluster)
         await restore(cluster)
         await asyncio.sleep(WAIT_SECONDS + 1)
@@ -377,7 +377,7 @@ def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(monkeypatch):
         serve_from(LEVEL_MAX)
         for node in cluster.nodes():
             node.replica.timekeeper.set_limits(LEVEL_MAX, 0)
-        await until(lambda: forgetful.log_state.level == LEVEL_MAX)
+        await until(lambda: b"KeyValue" in cluster.tree().state.classes)
         async with cluster.connect() as bob:
             revision = await bob.object("/k", SharedKeyValue).set("key", b"")
             await asyncio.sleep(0.1)
