@@ -14,7 +14,7 @@ from support.releases import release_environ
 
 
 @pytest.mark.process
-@pytest.mark.lasts(seconds=480)
+@pytest.mark.lasts(seconds=750)
 @pytest.mark.timeout(1500)
 def test_two_teams_get_through_every_incident_once(tmp_path):
     """The books are right, and the operator needs nothing beyond the manual."""

@@ -75,6 +75,7 @@ def test_rc_6_a_rebuild_outlives_its_coordinator():
 
 
 @pytest.mark.timeout(1_800)
+@pytest.mark.lasts(seconds=300)
 def test_rc_4_a_rebuild_is_faster_on_more_machines():
     """Four machines rebuild three times as fast as one, and keep writes and deletes."""
     # With less data, the fixed time around the copy brings the ratio to about three.
@@ -83,6 +84,7 @@ def test_rc_4_a_rebuild_is_faster_on_more_machines():
 
 
 @pytest.mark.timeout(1_800)
+@pytest.mark.lasts(seconds=110)
 def test_writes_grow_with_groups():
     """Saturated, with a core for each replica, 16 groups take 12 times the writes of one."""
     one, many = fleet_trials.saturate(1, seconds=4), fleet_trials.saturate(16, seconds=1)

@@ -46,6 +46,7 @@ def story_of(run):
 
 
 @pytest.mark.long
+@pytest.mark.lasts(seconds=60)
 @pytest.mark.parametrize("faults", OUTCOMES)
 def test_seeds_reach_every_outcome_of_start_up(faults):
     """A path that no seed takes is not tested, however many seeds pass."""

@@ -1,8 +1,9 @@
 """A pytest plugin: ``--share 2/6`` runs the second sixth of the tests of real processes.
 
-All other tests run in every share, and so do the tests in ``EVERY_SHARE``. The rest is dealt out
-case by case, so each share has a part of every subject. Cases that use a fixture of their module
-stay together. The same tests are always dealt in the same way.
+The few tests in virtual time that have the mark ``lasts`` are dealt out with them. All others run
+in every share, and so do the tests in ``EVERY_SHARE``. The rest is dealt out case by case, so each
+share has a part of every subject. Cases that use a fixture of their module stay together. The same
+tests are always dealt in the same way.
 """
 
 import argparse
@@ -20,7 +21,7 @@ USUAL_SECONDS = 4
 
 
 def seconds_of(item: pytest.Item) -> int:
-    """About how long a real test takes: what its mark ``lasts`` says, or the average."""
+    """About how long a test takes: what its mark ``lasts`` says, or the average."""
     mark = item.get_closest_marker("lasts")
     return mark.kwargs["seconds"] if mark else USUAL_SECONDS
 
@@ -74,7 +75,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """This runs after ``--tier`` and before ``-k``, which therefore picks from the same share."""
     if share := config.getoption("--share"):
         number, count = share
-        dealt = [item for item in items if is_real(item) and not EVERY_SHARE.match(item.nodeid)]
+        costly = [item for item in items if is_real(item) or item.get_closest_marker("lasts")]
+        dealt = [item for item in costly if not EVERY_SHARE.match(item.nodeid)]
         others = set(dealt) - set(deal(dealt, count, sharing_a_fixture)[number - 1])
         config.hook.pytest_deselected(items=[item for item in items if item in others])
         items[:] = [item for item in items if item not in others]

@@ -29,7 +29,7 @@ from support.kubernetes.site import HOSTS, Site, running_site
 from support.releases import extract, release_environ
 from support.signals import send_to_all
 
-pytestmark = pytest.mark.lasts(seconds=150)
+pytestmark = pytest.mark.lasts(seconds=250)
 
 RELEASED = Path(__file__).with_name("released.yaml")
 """deploy/kubernetes/quorate.yaml of release 7f81bcd."""

@@ -37,6 +37,7 @@ def test_every_value_keeps_its_meaning_or_is_refused_by_name(block, tmp_path):
 
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
+@pytest.mark.lasts(seconds=120)
 def test_values_meet_every_kind_of_edit(tmp_path):
     """Each way to travel has both outcomes too, and the check names each kind of stored thing."""
     wanted = {*product(CHANNELS, ("kept", "refused")), *product(["predicted"], STORED)}
