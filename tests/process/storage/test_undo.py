@@ -147,7 +147,7 @@ def test_a_reader_follows_the_log_into_an_archive_that_is_made_meanwhile(tmp_pat
         cluster.start()
         node = cluster.leader()
         assert not (node.data / "archive").exists()
-        history = Past(node.data, None, "", "", Progress(quiet=True)).history
+        history = Past(node.data, None, "", Progress(quiet=True)).history
         entries = [*history.entries(0)]
         asyncio.run(archive(node))
         assert entries
@@ -173,7 +173,7 @@ def test_a_reader_keeps_the_snapshots_that_the_node_replaces_meanwhile(tmp_path)
         node = cluster.leader()
         take_snapshots(node)
         before = {str(path) for path in node.data.glob("snapshot-*.q")}
-        past = Past(node.data, None, "", "", Progress(quiet=True))
+        past = Past(node.data, None, "", Progress(quiet=True))
         take_snapshots(node)
         _, *bases = past.own_bases()
         assert before

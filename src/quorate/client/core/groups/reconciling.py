@@ -13,7 +13,7 @@ Invariants:
 
 from collections.abc import Collection, Iterable
 from itertools import cycle
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from quorate.client.core.groups import policies
 from quorate.client.core.groups.map_change import barrier
@@ -70,7 +70,8 @@ def ask_reports(context: Context, groups: Iterable[int], *, is_whole: bool) -> P
     for send, answer in zip(sends, (yield sends), strict=True):
         if not isinstance(answers.get(send.group), QuorateError):
             is_missing = answer is None and send.request.opcode == OpCode.ROSTER
-            answers[send.group] = Unsupported(UNFINISHED_UPGRADE) if is_missing else answer
+            found: Any = Unsupported(UNFINISHED_UPGRADE) if is_missing else answer
+            answers[send.group] = found
     return answers
 
 
