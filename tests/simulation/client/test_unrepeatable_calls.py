@@ -25,7 +25,7 @@ class Deck:
     @quorate.command
     def shuffle(self, is_refused: bool = False) -> list[int]:
         random.shuffle(self.cards)
-        RNG.shuffle(self.cards)
+        RNG.shuffle(self.cards)  # quorate: allow
         self.at = time.time()
         if is_refused:
             raise ValueError

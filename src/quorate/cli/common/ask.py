@@ -29,6 +29,7 @@ _STATE = {
     "quorate.compiled": "zk_quorate_compiled",
     "quorate.uvloop": "zk_quorate_uvloop",
     "quorate.log.archive": "zk_quorate_log_archive",
+    "quorate.role": "zk_quorate_role",
     "quorate.leader": "zk_quorate_leader",
     "quorate.voters": "zk_quorate_voters",
     "quorate.tolerates": "zk_quorate_tolerates",
