@@ -58,7 +58,7 @@ class FakeEngine:
 class Bench:
     """A replica on a fake engine, with helpers to deliver effects. Its log is at ``level``."""
 
-    def __init__(self, node_id=1, level=LEVEL_MIN, **settings):
+    def __init__(self, node_id=1, level=LEVEL_MIN, batch_cost_bytes=0, **settings):
         self.engine = FakeEngine()
         self.state_machine = Ledger()
         self.replica = Replica(
@@ -67,6 +67,7 @@ class Bench:
             engine=self.engine,
             state_machine=self.state_machine,
             settings=ReplicaSettings(**settings),
+            call_bytes=lambda: batch_cost_bytes * len(self.state_machine.lines),
         )
         self.replica.log_state.level = level
         self.index = 0

@@ -19,7 +19,7 @@ Invariants:
       turn, and if that transfer failed, the proposer would wait for a dropped entry for ever
     * messages that must wait for the disk leave only after ``persisted``
     * committed entries are applied within two turns, and before a leadership change is reported;
-      only a follower's backlog takes longer, and it shrinks with every slice
+      only a follower's backlog takes longer, and it cannot grow without bound
 """
 
 from collections import deque
@@ -96,11 +96,17 @@ _BATCH: Final = int(EntryKind.BATCH)
 
 DEFERRALS_MAX: Final = 2
 SLICE_BYTES: Final = 512 << 10
-"""Backlog that a follower applies in one turn: about 2,500 small writes."""
+"""Backlog that a follower applies in one turn: about 2,500 small writes, or calls of that cost."""
+BACKLOG_BYTES_MAX: Final = 64 << 20
+"""Costly calls end a slice only if they leave no larger backlog."""
 ENTRY_WEIGHT: Final = 64
 """Bytes that each entry counts towards a slice beside its payload."""
 WITHHELD_WEIGHT: Final = 1024
 """Log bytes that a witness counts for each entry stored without its payload."""
+
+
+def _weight(entries: list[Entry]) -> int:
+    return sum(ENTRY_WEIGHT + len(entry.payload) for entry in entries)
 
 
 class Replica(Replicated):
@@ -115,6 +121,7 @@ class Replica(Replicated):
         new_turn: factory for an empty Turn or a subclass of it.
         may_compare: whether the state machine's digest is cheap now; else a comparison is left out.
         may_snapshot: whether a snapshot that is due may be taken now.
+        call_bytes: a count that rises with the work of calls, in bytes of log that take as long.
         restore_wait: handles the gap after a restore; None: there are no zxids and no holds.
         entries: what the log held at the start.
 
@@ -134,6 +141,7 @@ class Replica(Replicated):
         new_turn: Callable[[], Turn] = Turn,
         may_compare: Callable[[], bool] = lambda: True,
         may_snapshot: Callable[[], bool] | None = None,
+        call_bytes: Callable[[], int] = lambda: 0,
         restore_wait: RestoreWait | None = None,
         entries: Sequence[Entry] = (),
     ) -> None:
@@ -173,6 +181,7 @@ class Replica(Replicated):
         self._keep_from = 0
         self._snapshot_index = 0
         self._may_snapshot = may_snapshot
+        self._call_bytes = call_bytes
         self._restore_wait = restore_wait
         self._new_turn = new_turn
         self._out = new_turn()
@@ -702,7 +711,7 @@ class Replica(Replicated):
         return False
 
     def _slice(self, leader: int) -> int:
-        """How many of the queued entries to apply in this turn; 0: all.
+        """How many of the queued entries to apply in this turn at most; 0: all, at any cost.
 
         A follower that returns may have seconds of work, and the others may need its
         acknowledgements meanwhile. A slice grows by what was committed since the last one, so the
@@ -713,25 +722,26 @@ class Replica(Replicated):
             return 0
         budget = SLICE_BYTES
         if self._backlog:
-            budget += sum(ENTRY_WEIGHT + len(entry.payload) for entry in entries[self._backlog :])
+            budget += _weight(entries[self._backlog :])
         for count, entry in enumerate(entries):
             if budget <= 0:
                 return count
             budget -= ENTRY_WEIGHT + len(entry.payload)
-        return 0
+        return len(entries)
 
     def _apply_committed(self, turn: Turn, count: int = 0) -> None:
-        """Apply ``count`` queued entries (0: all), unless a snapshot must be loaded first."""
+        """Apply up to ``count`` queued entries (0: all), unless a snapshot must be loaded first.
+
+        The size of an entry does not tell what its calls cost, so they can end a slice early.
+        """
         self._deferrals = 0
         if not self._committed or self._installing is not None:
             return
+        entries, self._committed = self._committed, []
+        self._backlog = calls_end = 0
         if count:
-            entries = self._committed[:count]
-            del self._committed[:count]
-            turn.again = True
-        else:
-            entries, self._committed = self._committed, []
-        self._backlog = len(self._committed)
+            self._put_back(entries[count:], turn)
+            entries, calls_end = entries[:count], self._call_bytes() + SLICE_BYTES
         for entry in entries:
             if entry.index != self.applied_index + 1:
                 raise InvariantBroken(
@@ -739,8 +749,9 @@ class Replica(Replicated):
                 )
             if entry.kind == _BATCH and not self._is_witness:
                 self._apply(entry)
-                self._counters.bytes_applied += len(entry.payload)
-                self._snapshots.bytes_since_last += len(entry.payload)
+                size = len(entry.payload)
+                self._counters.bytes_applied += size
+                self._snapshots.bytes_since_last += size
             elif entry.kind == EntryKind.WITHHELD:
                 self._is_witness = True
                 self._snapshots.bytes_since_last += WITHHELD_WEIGHT
@@ -749,10 +760,21 @@ class Replica(Replicated):
             self.applied_index = entry.index
             if self._digests.is_due(entry.index) and not self._is_witness:
                 self._report_digest(entry.index)
+            if calls_end and self._call_bytes() >= calls_end:
+                rest = entries[entry.index + 1 - entries[0].index :] + self._committed
+                if _weight(rest) <= BACKLOG_BYTES_MAX:
+                    self._put_back(rest, turn)
+                    break
+                calls_end = 0
         if self._is_witness:
             self._check_role()
         self._release_barriers(turn)
         if self._outbox.has_unsent:  # the resend window has opened
+            turn.again = True
+
+    def _put_back(self, entries: list[Entry], turn: Turn) -> None:
+        self._committed, self._backlog = entries, len(entries)
+        if entries:
             turn.again = True
 
     def _apply(self, entry: Entry) -> None:

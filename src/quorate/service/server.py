@@ -221,6 +221,7 @@ class CoordinationServer:
             new_turn=ServerTurn,
             may_compare=self._may_compare_digests,
             may_snapshot=self._begins_snapshot,
+            call_bytes=self._call_bytes,
             restore_wait=RestoreWait(gap, now_ms),
             entries=recovered.entries,
         )
@@ -233,6 +234,9 @@ class CoordinationServer:
 
     def _may_compare_digests(self) -> bool:
         return not self.service.tree.is_digest_behind
+
+    def _call_bytes(self) -> int:
+        return self.service.tree.state.host.replay_bytes
 
     def _begins_snapshot(self) -> bool:
         """Whether the snapshot that is due may begin, as it then does."""

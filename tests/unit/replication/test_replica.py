@@ -17,6 +17,7 @@ from quorate.consensus.engine import (
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.member_change import Change
 from quorate.errors import InvariantBroken, RemoteProtocolError
+from quorate.replication import replica
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.controls import LinkOpened, SnapshotFailed
 from quorate.replication.digests import DigestAgreement
@@ -587,6 +588,29 @@ def test_a_backlog_is_applied_in_slices_and_ends_at_any_write_rate():
             break
         assert len(bench.state_machine.lines) == before + 12
     assert len(bench.state_machine.lines) == number
+
+
+def follower_with_costly_calls() -> Bench:
+    """A follower that has applied the first slice of twelve entries, of which three fill one."""
+    bench = Bench(node_id=2, batch_cost_bytes=SLICE_BYTES // 3 + 1)
+    for number in range(1, 13):
+        bench.commit_sub(b"%04d" % number, node=3, number=number)
+    bench.lead(1)
+    return bench
+
+
+def test_costly_calls_end_a_slice_however_small_they_are():
+    """The rest follows in order, and the follower asks for each turn that it needs."""
+    bench = follower_with_costly_calls()
+    turns = [(bench.replica.take().again, len(bench.state_machine.lines)) for _ in range(2)]
+    assert turns == [(True, 9), (False, 12)]
+    assert bench.state_machine.lines == [b"%04d" % number for number in range(1, 13)]
+
+
+def test_costly_calls_leave_no_backlog_above_its_bound(monkeypatch):
+    """Otherwise a follower that is slower than its leader would queue entries without end."""
+    monkeypatch.setattr(replica, "BACKLOG_BYTES_MAX", 500)
+    assert len(follower_with_costly_calls().state_machine.lines) == 12
 
 
 def test_a_new_leader_has_no_backlog():
