@@ -12,6 +12,9 @@ from typing import Any
 import pytest
 
 import quorate
+from quorate.node.objects import trial_replay
+from quorate.storage.identity import load_identity
+from quorate.storage.read_only import ReadOnlyDisk
 from released.commands import printed, run
 from released.killed import call, killed_node, serve, unpack
 from released.opened import OpenedNodes
@@ -54,6 +57,15 @@ def test_a_replay_gives_the_same_tree(case: str, tmp_path: Path) -> None:
     found = {key: it for key, it in opened.nodes[1].state().items() if "/zookeeper" not in key}
     opened.close()
     assert found == expected["znodes"] | {key: expected[key] for key in ("zxid", "digest")}
+
+
+def test_a_log_that_reaches_level_3_gets_no_trial_replay(tmp_path: Path, monkeypatch) -> None:
+    """It would only double the time of the start, since 0.3.0 can open such a directory anyway."""
+    unpack("refused_at_level_0", tmp_path)
+    monkeypatch.setattr(trial_replay, "Rewind", lambda *_: pytest.fail("the log is replayed"))
+    data = tmp_path / "node-1" / "data"
+    identity = load_identity(ReadOnlyDisk(data, may_be_used=True))
+    assert trial_replay.replay(data, identity, (), is_program=False) == ""
 
 
 @pytest.mark.process

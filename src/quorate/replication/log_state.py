@@ -18,7 +18,7 @@ Invariants:
     * at level 0, level and date are 0 and encode to nothing, as in the snapshots of that level
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from struct import Struct
 from struct import error as struct_error
 from typing import Final
@@ -226,6 +226,13 @@ class LogState:
             raise RemoteProtocolError(f"malformed level and date: {error}") from None
 
 
+def notes_in(entries: Iterable[Entry]) -> Iterator[bytes]:
+    """The notes for ``LogState.take`` in a log."""
+    for entry in entries:
+        if entry.kind == EntryKind.BATCH and (note := note_in(entry.payload)):
+            yield note
+
+
 def refuse_later_levels(entries: Iterable[Entry], level_max: int) -> None:
     """Check at start-up that this release can apply the whole log.
 
@@ -233,7 +240,6 @@ def refuse_later_levels(entries: Iterable[Entry], level_max: int) -> None:
         ReleaseTooOld: it cannot.
     """
     state = LogState()
-    for entry in entries:
-        if entry.kind == EntryKind.BATCH and (note := note_in(entry.payload)):
-            state.take(note)
+    for note in notes_in(entries):
+        state.take(note)
     state.refuse_above(level_max)

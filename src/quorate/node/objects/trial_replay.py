@@ -25,7 +25,7 @@ from quorate.node.checks.object_watch import log_old_calls
 from quorate.node.objects.kept_code import KeptClasses
 from quorate.objects.host import Host
 from quorate.recording.rewind import BEGINNING, Rewind, Until, base_of
-from quorate.replication.log_state import LEVEL_MIN
+from quorate.replication.log_state import LEVEL_MIN, LogState, notes_in
 from quorate.replication.snapshots import split_header, split_withheld
 from quorate.storage.history import History
 from quorate.storage.identity import Identity
@@ -55,7 +55,7 @@ def replay(
 
 
 def _ends_below_level_3(disk: ReadOnlyDisk, identity: Identity, host: Host) -> bool:
-    """Apply the whole log to the newest snapshot, unless the level reaches 3."""
+    """Apply the whole log to the newest snapshot, unless either of them reaches level 3."""
     base = BEGINNING
     for _, _, name in SnapshotStore(disk, identity.files_id, StorageSettings()).candidates()[:1]:
         with closing(disk.open(name)) as file:
@@ -68,8 +68,14 @@ def _ends_below_level_3(disk: ReadOnlyDisk, identity: Identity, host: Host) -> b
     history.survey(base.meta.index)
     if history.is_withheld:
         return False
-    rewind = Rewind(base, history, Tree(host=host))
-    return all(rewind.replica.log_state.level < LEVEL_MIN for _ in rewind.run(Until()))
+    state = LogState()
+    for note in notes_in(history.entries(base.meta.index)):
+        state.take(note)
+        if state.level >= LEVEL_MIN:
+            return False
+    for _ in Rewind(base, history, Tree(host=host)).run(Until()):
+        pass
+    return True
 
 
 def _chunks(disk: ReadOnlyDisk, name: str, snapshot: SnapshotFile) -> Iterator[bytes]:
