@@ -113,11 +113,8 @@ def start_old(clusters: list[Cluster], level: int = 3) -> None:
 
 
 def wait_level(nodes: list[Node], level: int) -> None:
-    wait_until(
-        lambda: all(node.status()["feature_level"] == level for node in nodes),
-        PATIENCE,
-        "the level",
-    )
+    for node in nodes:
+        node.wait_status(lambda page: page["feature_level"] == level, f"has level {level}")
 
 
 def enable_policy(operator: str) -> None:
@@ -150,9 +147,9 @@ def upgrade(cluster: Cluster, directory: Path, advance: Callable[[], None]) -> N
 
 def wait_caught_up(cluster: Cluster, node: Node) -> None:
     """Below level 3 an upgraded node follows the log, but need not serve."""
-    wait_until(node.status, PATIENCE, "it runs")
-    index = cluster.leader().status()["commit_index"]
-    wait_until(lambda: node.status()["applied_index"] >= index, PATIENCE, "it has caught up")
+    node.wait_status(bool, "runs")
+    index = cluster.leader().wait_status(bool, "answers")["commit_index"]
+    node.wait_status(lambda page: page["applied_index"] >= index, "has caught up")
 
 
 async def take_over(old: OldProgram, club: ModuleType, servers: str, *, is_confined: bool) -> None:

@@ -251,6 +251,15 @@ class Node:
             return None
         return page if isinstance(page, dict) else None
 
+    def wait_status(self, condition: Callable[[Any], Any], what: str) -> dict[str, Any]:
+        """Return the first status that meets a condition; a busy node may leave some unanswered."""
+
+        def find() -> dict[str, Any] | None:
+            page = self.status()
+            return page if page and condition(page) else None
+
+        return wait_until(find, PATIENCE, f"node {self.node_id} {what}")
+
     def is_serving(self) -> bool:
         page = self.status()
         return bool(page and page["serving"])
