@@ -6,9 +6,7 @@ random numbers, since the log carries what a call did; a global generator is suc
 ``hash`` and ``id`` are refused, because a later call expects the same number from another runner.
 
 Names are resolved in their module, so aliases such as ``from time import sleep as s`` are seen.
-Users can suppress a finding with a comment.
-
-Invariant: a class that an earlier release accepted has no finding.
+Users can suppress a finding with a comment. A text that a node has kept only gets a warning.
 """
 
 import ast
