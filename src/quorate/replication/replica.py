@@ -19,7 +19,7 @@ Invariants:
       turn, and if that transfer failed, the proposer would wait for a dropped entry for ever
     * messages that must wait for the disk leave only after ``persisted``
     * committed entries are applied within two turns, and before a leadership change is reported;
-      only a follower's backlog takes longer, and it cannot grow without bound
+      only a follower's backlog takes longer, and it ends at any write rate
 """
 
 from collections import deque
@@ -97,16 +97,10 @@ _BATCH: Final = int(EntryKind.BATCH)
 DEFERRALS_MAX: Final = 2
 SLICE_BYTES: Final = 512 << 10
 """Backlog that a follower applies in one turn: about 2,500 small writes, or calls of that cost."""
-BACKLOG_BYTES_MAX: Final = 64 << 20
-"""Costly calls end a slice only if they leave no larger backlog."""
 ENTRY_WEIGHT: Final = 64
 """Bytes that each entry counts towards a slice beside its payload."""
 WITHHELD_WEIGHT: Final = 1024
 """Log bytes that a witness counts for each entry stored without its payload."""
-
-
-def _weight(entries: list[Entry]) -> int:
-    return sum(ENTRY_WEIGHT + len(entry.payload) for entry in entries)
 
 
 class Replica(Replicated):
@@ -722,7 +716,7 @@ class Replica(Replicated):
             return 0
         budget = SLICE_BYTES
         if self._backlog:
-            budget += _weight(entries[self._backlog :])
+            budget += sum(ENTRY_WEIGHT + len(entry.payload) for entry in entries[self._backlog :])
         for count, entry in enumerate(entries):
             if budget <= 0:
                 return count
@@ -732,7 +726,8 @@ class Replica(Replicated):
     def _apply_committed(self, turn: Turn, count: int = 0) -> None:
         """Apply up to ``count`` queued entries (0: all), unless a snapshot must be loaded first.
 
-        The size of an entry does not tell what its calls cost, so they can end a slice early.
+        The size of an entry does not tell what its calls cost, so they can end a slice early. They
+        do not once the log is long enough for a snapshot, which needs the backlog to end.
         """
         self._deferrals = 0
         if not self._committed or self._installing is not None:
@@ -760,12 +755,10 @@ class Replica(Replicated):
             self.applied_index = entry.index
             if self._digests.is_due(entry.index) and not self._is_witness:
                 self._report_digest(entry.index)
-            if calls_end and self._call_bytes() >= calls_end:
-                rest = entries[entry.index + 1 - entries[0].index :] + self._committed
-                if _weight(rest) <= BACKLOG_BYTES_MAX:
-                    self._put_back(rest, turn)
-                    break
-                calls_end = 0
+            if calls_end and self._call_bytes() >= calls_end and not self._snapshots.is_log_long:
+                rest = entries[entry.index + 1 - entries[0].index :]
+                self._put_back(rest + self._committed, turn)
+                break
         if self._is_witness:
             self._check_role()
         self._release_barriers(turn)

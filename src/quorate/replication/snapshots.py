@@ -72,6 +72,11 @@ class SnapshotPolicy:
             return True
         if self.bytes_since_last < self._bytes_min:
             return False
+        return self.is_log_long
+
+    @property
+    def is_log_long(self) -> bool:
+        """Whether the log since the last snapshot has reached the threshold."""
         return self.bytes_since_last >= self.threshold_bytes
 
     @property

@@ -17,7 +17,6 @@ from quorate.consensus.engine import (
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.member_change import Change
 from quorate.errors import InvariantBroken, RemoteProtocolError
-from quorate.replication import replica
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.controls import LinkOpened, SnapshotFailed
 from quorate.replication.digests import DigestAgreement
@@ -607,10 +606,18 @@ def test_costly_calls_end_a_slice_however_small_they_are():
     assert bench.state_machine.lines == [b"%04d" % number for number in range(1, 13)]
 
 
-def test_costly_calls_leave_no_backlog_above_its_bound(monkeypatch):
-    """Otherwise a follower that is slower than its leader would queue entries without end."""
-    monkeypatch.setattr(replica, "BACKLOG_BYTES_MAX", 500)
-    assert len(follower_with_costly_calls().state_machine.lines) == 12
+def test_a_follower_that_is_slower_than_its_leader_still_takes_snapshots():
+    """Calls for two slices arrive in every turn, so its backlog and its log would grow for ever."""
+    bench, number = follower_with_costly_calls(), 12
+    for _ in range(100):
+        for _ in range(6):
+            number += 1
+            bench.commit_sub(b"call", node=3, number=number)
+        bench.replica.weigh(SLICE_BYTES)
+        if bench.replica.take().save_snapshot:
+            break
+    assert bench.replica.statistics().snapshot_running
+    assert len(bench.state_machine.lines) == number
 
 
 def test_a_new_leader_has_no_backlog():
