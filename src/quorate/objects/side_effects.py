@@ -24,6 +24,7 @@ from types import ModuleType
 from typing import Any, Final, TypeAlias
 
 from quorate.late_imports import late_import
+from quorate.objects import context
 from quorate.objects.source import UNKNOWN, Source, Unit
 
 _Findings: TypeAlias = Iterator[tuple[Any, str]]
@@ -37,7 +38,7 @@ _ALLOW: Final = re.compile(r"#\s*quorate:\s*allow\b")
 _OUTSIDE: Final = "changes state outside the object; use a field"
 _GENERATOR: Final = (
     "may be a generator that each runner begins in the same state, so its numbers would repeat; "
-    "use quorate.random()"
+    "call quorate.random() inside the command"
 )
 _PURE: Final = re.compile(
     r"sys\.(maxsize|maxunicode|float_info|intern)|pathlib\.(_local\.)?Pure.*"
@@ -56,7 +57,7 @@ _FORBIDDEN: Final = {
     r"(thread|threading|asyncio|multiprocessing|concurrent|queue)\..*": (
         "is not needed: calls run one at a time, and wait with quorate.NotYet"
     ),
-    r"numpy\.random\.(?!.*default_rng).*": _GENERATOR,
+    r"numpy\.random\.(.*\.)?(?!default_rng|[A-Z])\w*": _GENERATOR,  # but not its constructors
     r"functools\.(cache|lru_cache|cached_property)": "keeps state outside the fields",
 }
 _FUNCTIONS_GENERATOR: Final = getattr(random.random, "__self__", None)
@@ -156,7 +157,9 @@ def _class_generators(unit: Unit) -> _Findings:
     for node in unit.tree.body if isinstance(unit.tree, ast.ClassDef) else ():
         if isinstance(node, (ast.Assign, ast.AnnAssign)):
             names = node.targets if isinstance(node, ast.Assign) else [node.target]
-            if any(_is_copied_generator(vars(unit.thing).get(ast.unparse(it))) for it in names):
+            private = f"_{unit.thing.__name__.lstrip('_')}__"
+            keys = (re.sub("^__", private, ast.unparse(it)) for it in names)
+            if any(_is_copied_generator(vars(unit.thing).get(key)) for key in keys):
                 yield node, _GENERATOR
 
 
@@ -164,7 +167,7 @@ def _is_copied_generator(found: object) -> bool:
     """After a fork, Python seeds only the generator behind the functions of ``random`` anew."""
     if inspect.isroutine(found):
         found = getattr(found, "__self__", None)
-    if type(found).__module__.startswith("numpy.random"):
+    if type(found).__module__.startswith("numpy.random") or isinstance(found, context.Random):
         return True
     is_fresh = isinstance(found, random.SystemRandom) or found is _FUNCTIONS_GENERATOR
     return isinstance(found, random.Random) and not is_fresh

@@ -119,7 +119,9 @@ def test_clocks_random_numbers_and_the_order_of_sets_are_accepted(load: Load, bo
     [
         ("RNG = random.Random()", "RNG.getrandbits(60)"),
         ("pick = random.Random(1).choice", "pick([1, 2])"),
+        ("import quorate; RNG = quorate.random()", "RNG.uuid()"),
         ("import numpy.random", "numpy.random.randint(9)"),
+        ("import numpy.random", "numpy.random.sample()"),
         ("import numpy.random; RNG = numpy.random.default_rng()", "RNG.random()"),
     ],
 )
@@ -136,12 +138,15 @@ def test_numbers_that_last_only_as_long_as_a_process_are_refused(load: Load, cal
         load("import builtins" + box("return " + call))
 
 
-@pytest.mark.parametrize("made", ["random.Random()", "numpy.random.default_rng()"])
-def test_a_generator_in_a_class_variable_is_refused(load: Load, made: str) -> None:
+@pytest.mark.parametrize("name", ["_rng", "__rng"])
+@pytest.mark.parametrize(
+    "made", ["random.Random()", "numpy.random.default_rng()", "quorate.random()"]
+)
+def test_a_generator_in_a_class_variable_is_refused(load: Load, made: str, name: str) -> None:
     """It is copied into every runner like a global."""
-    text = box("return self._rng.random()").replace("Box:\n", f"Box:\n    _rng = {made}\n")
+    text = box(f"return self.{name}.random()").replace("Box:\n", f"Box:\n    {name} = {made}\n")
     with pytest.raises(quorate.InvalidClass, match="its numbers would repeat"):
-        load("import numpy.random" + text)
+        load("import numpy.random, quorate" + text)
 
 
 def test_a_global_with_attributes_of_its_own_is_not_asked_whether_it_is_one(load: Load) -> None:
@@ -153,7 +158,8 @@ def test_a_global_with_attributes_of_its_own_is_not_asked_whether_it_is_one(load
 def test_a_generator_that_is_seeded_anew_is_accepted(load: Load) -> None:
     """One of the system, or one that the command makes."""
     text = "import numpy.random; SAFE = random.SystemRandom()"
-    assert load(text + box("return SAFE.random(), numpy.random.default_rng()")).findings == []
+    made = "numpy.random.default_rng(), numpy.random.Generator(numpy.random.PCG64(1))"
+    assert load(text + box(f"return SAFE.random(), {made}, quorate.random()")).findings == []
 
 
 def test_harmless_code_is_accepted(load: Load) -> None:
