@@ -222,6 +222,7 @@ def test_replicas_share_the_memory_unless_data_max_is_set(tmp_path: Path) -> Non
             config.write_text(text)
             machines.running["m1"].send_signal(signal.SIGHUP)
             wait_for_caps(*[cap_bytes] * 3)
+        assert "certificates loaded" not in machines.log("m1"), "it has no TLS"
 
 
 def test_the_groups_leave_a_machine_that_hangs(tmp_path: Path) -> None:

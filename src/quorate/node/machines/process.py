@@ -159,7 +159,8 @@ class _Machine:
         return max(self._agent.plan.first_groups)
 
     def _reload(self) -> None:
-        self._security.reload()
+        if self._security.is_used:
+            self._security.reload()
         self._nodes.reload()
 
     async def _ask(self, address: Address, request: Request) -> Request:
