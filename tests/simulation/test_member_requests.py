@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.consensus.member_change import Change
 from quorate.lab.simulation.model.links import LinkQuality
 
 from .test_addresses import SECOND, run_of
@@ -32,3 +33,20 @@ def test_a_request_is_not_carried_out_by_a_cluster_that_has_the_leaders_old_addr
     run.run()
     (recovered,) = [host for host in run.cluster.ports.machines.values() if host.number == 101]
     assert recovered.configuration().priorities == ()
+
+
+def test_a_node_that_is_removed_just_after_it_joined_leaves_as_a_removed_one():
+    """Its joining task has never seen it as a member, and must not ask again."""
+    run = run_of("at 2s add-member 4", spares=1, seconds=5)
+
+    def remove_at_once():
+        leader = next(host for host in run.cluster.living() if host.replica.leadership.established)
+        now = leader.replica.engine.statistics().membership
+        if 4 in leader.configuration().voters and not now.in_progress and now.is_committed:
+            run.cluster.operator.change(Change(remove=(4,)))
+        else:
+            run.world.after(100, remove_at_once)
+
+    run.world.at(2 * SECOND, remove_at_once)
+    run.run()
+    assert run.cluster.hosts[4].is_removed

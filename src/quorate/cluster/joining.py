@@ -98,25 +98,28 @@ def prepare_joiner(disk: Disk, node_id: int, directory_id: bytes, permission: Re
 def join(node: LocalNode, settings: JoinSettings) -> Task[None]:
     """Ask to be added until this node is a member, and no change of voters is pending.
 
+    It also returns if the node was a member, and was removed between two checks.
+
     Raises:
         SettingsError: refused.
         NoQuorum: no member answers.
         WrongDirectory: the addresses lead to another cluster.
     """
     own = node.own
-    while not _is_settled(node):
+    while not (_is_settled(node) or _has_left(node)):
         if node.role() == "none":
             yield from log(JOINING, cluster=own.cluster_id[:8])
             yield from ask_until_accepted(settings, own, dry_run=True)
             yield from ask_until_accepted(settings, own, dry_run=False)
         yield from _log_progress(node)
-    yield from log(JOINED_EVENT, node_id=own.node_id, role=node.role())
+    if _is_settled(node):
+        yield from log(JOINED_EVENT, node_id=own.node_id, role=node.role())
 
 
 def _log_progress(node: LocalNode) -> Task[None]:
     """Return when the addition is complete, or seems to have been abandoned."""
     deadline, logged = (yield from now()) + _ASK_AGAIN_SECONDS, -_PERCENT_STEP
-    while not _is_settled(node):
+    while not (_is_settled(node) or _has_left(node)):
         engine = node.engine()
         percent = 100 * node.replica.applied_index // max(1, engine.commit_index)
         if node.role() == "none":
@@ -130,6 +133,12 @@ def _log_progress(node: LocalNode) -> Task[None]:
 
 def _is_settled(node: LocalNode) -> bool:
     return node.role() != "none" and not node.configuration().is_changing
+
+
+def _has_left(node: LocalNode) -> bool:
+    """An addition that the leader has abandoned is not a removal, and is asked for again."""
+    is_out = node.engine().membership.standing == "removed"
+    return is_out and node.own.node_id in node.replica.removed_members()
 
 
 def join_request(settings: JoinSettings, own: Hello, *, dry_run: bool) -> Message:
