@@ -106,7 +106,7 @@ def join(node: LocalNode, settings: JoinSettings) -> Task[None]:
         WrongDirectory: the addresses lead to another cluster.
     """
     own = node.own
-    while not (_is_settled(node) or _has_left(node)):
+    while _is_joining(node):
         if node.role() == "none":
             yield from log(JOINING, cluster=own.cluster_id[:8])
             yield from ask_until_accepted(settings, own, dry_run=True)
@@ -119,7 +119,7 @@ def join(node: LocalNode, settings: JoinSettings) -> Task[None]:
 def _log_progress(node: LocalNode) -> Task[None]:
     """Return when the addition is complete, or seems to have been abandoned."""
     deadline, logged = (yield from now()) + _ASK_AGAIN_SECONDS, -_PERCENT_STEP
-    while not (_is_settled(node) or _has_left(node)):
+    while _is_joining(node):
         engine = node.engine()
         percent = 100 * node.replica.applied_index // max(1, engine.commit_index)
         if node.role() == "none":
@@ -135,10 +135,11 @@ def _is_settled(node: LocalNode) -> bool:
     return node.role() != "none" and not node.configuration().is_changing
 
 
-def _has_left(node: LocalNode) -> bool:
+def _is_joining(node: LocalNode) -> bool:
     """An addition that the leader has abandoned is not a removal, and is asked for again."""
     is_out = node.engine().membership.standing == "removed"
-    return is_out and node.own.node_id in node.replica.removed_members()
+    has_left = is_out and node.own.node_id in node.replica.removed_members()
+    return not (_is_settled(node) or has_left)
 
 
 def join_request(settings: JoinSettings, own: Hello, *, dry_run: bool) -> Message:
