@@ -60,6 +60,10 @@ _FORBIDDEN: Final = {
     r"numpy\.random\.(.*\.)?(?!default_rng|[A-Z])\w*": _GENERATOR,  # but not its constructors
     r"functools\.(cache|lru_cache|cached_property)": "keeps state outside the fields",
 }
+_MAKES_GENERATOR: Final = re.compile(
+    r"random\.Random|quorate\.objects\.context\.random"
+    r"|numpy\.random\.(.*\.)?(default_rng|Generator|RandomState)"
+)
 _FUNCTIONS_GENERATOR: Final = getattr(random.random, "__self__", None)
 _MUTATORS: Final = frozenset(
     (
@@ -74,7 +78,7 @@ def findings(source: Source, queries: set[str]) -> list[str]:
     found: dict[tuple[str, int, str], str] = {}
     for unit in source.units:
         here, allowed = [*_forbidden_names(_with_imports(unit))], _allowed_lines(unit)
-        here += _class_generators(unit)
+        here += [*_class_generators(unit), *_generators_of_import(unit.tree, unit)]
         for function in unit.functions():
             here += _writes(function, unit, source.cls, queries)
         for node, reason in here:
@@ -161,6 +165,21 @@ def _class_generators(unit: Unit) -> _Findings:
             keys = (re.sub("^__", private, ast.unparse(it)) for it in names)
             if any(_is_copied_generator(vars(unit.thing).get(key)) for key in keys):
                 yield node, _GENERATOR
+
+
+def _generators_of_import(node: ast.AST, unit: Unit) -> _Findings:
+    """The body of a class and default arguments run once, before the runners are forked."""
+    parts = list(ast.iter_child_nodes(node))
+    match node:
+        case ast.FunctionDef(args=arguments) | ast.Lambda(args=arguments):
+            parts = [arguments]
+        case ast.Call(func=ast.Attribute(value=ast.Call())):  # the first result is not kept
+            parts.remove(node.func)
+        case ast.Call(func=maker):
+            if _MAKES_GENERATOR.fullmatch(_full_name(unit.resolve(maker), maker, unit)):
+                yield node, _GENERATOR
+    for part in parts:
+        yield from _generators_of_import(part, unit)
 
 
 def _is_copied_generator(found: object) -> bool:

@@ -149,6 +149,34 @@ def test_a_generator_in_a_class_variable_is_refused(load: Load, made: str, name:
         load("import numpy.random, quorate" + text)
 
 
+@pytest.mark.parametrize(
+    "member",
+    [
+        "def _roll(self, rng={}): return rng.random()",
+        "def _roll(self, *, rng={}): return rng.random()",
+        "_dice = dict(red={})",
+        "_dice = [{}.random]",
+    ],
+)
+@pytest.mark.parametrize(
+    "made", ["random.Random()", "numpy.random.default_rng()", "quorate.random()"]
+)
+def test_a_generator_that_the_import_makes_is_refused(load: Load, made: str, member: str) -> None:
+    """A default argument and the body of a class run once, before the runners are forked."""
+    text = box("return 1").replace("Box:\n", f"Box:\n    {member.format(made)}\n")
+    with pytest.raises(quorate.InvalidClass, match="its numbers would repeat"):
+        load("import numpy.random, quorate" + text)
+
+
+@pytest.mark.parametrize(
+    "member",
+    ["_order = tuple(random.Random(1).sample(range(9), 9))", "_new = lambda _: random.Random()"],
+)
+def test_a_generator_that_the_import_does_not_keep_is_accepted(load: Load, member: str) -> None:
+    """It is used up at once, or made by each call."""
+    assert load(box("return 1").replace("Box:\n", f"Box:\n    {member}\n")).findings == []
+
+
 def test_a_global_with_attributes_of_its_own_is_not_asked_whether_it_is_one(load: Load) -> None:
     """Its ``__getattr__`` may raise anything."""
     text = "class Dotted(dict):\n    def __getattr__(self, name): return self[name]\n"
