@@ -28,7 +28,7 @@ from quorate.errors import InvariantBroken, ReleaseTooOld, RemoteProtocolError
 from quorate.replication.batch import note_in
 from quorate.replication.old_levels import LEVEL_WITH_DATES
 
-LEVEL_MAX: Final = 3
+LEVEL_MAX: Final = 4
 """The highest level that this release can apply; wal-format.md lists the levels."""
 
 LEVEL_MIN: Final = 3

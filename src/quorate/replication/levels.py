@@ -1,0 +1,21 @@
+"""The rules that need a feature level above ``LEVEL_MIN``.
+
+A cluster serves below that level while it has a node of 0.3.0, or while a setting holds it back.
+"""
+
+from typing import Final
+
+LEVEL_WITH_GUARDS: Final = 4
+"""From this level on, any write may depend on a hold."""
+
+LEVEL_WITH_BROKEN_HOLDS: Final = 4
+"""From this level on, a lock stays closed after somebody has deleted its holder's znode."""
+
+LEVEL_WITH_LOST_REPLICAS: Final = 4
+"""From this level on, a merging value records the replicas that ended without closing."""
+
+LEVEL_WITH_SESSION_LEASES: Final = 4
+"""From this level on, a lease of a shipped class may last as long as its caller's session."""
+
+LEVEL_WITH_UNDO: Final = 4
+"""From this level on, the nodes tell quorate's own records from other znodes."""
