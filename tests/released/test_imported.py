@@ -18,7 +18,12 @@ from support.harness import PATIENCE, SteadyCluster, run_quorate, wait_until
 
 HERE = Path(__file__).parent
 ARCHIVES = sorted([*HERE.glob("*/restored.zip"), *HERE.glob("*/application/groups.zip")])
-RAISED = {"attempt", "attempts_max", *(name for names in COUNTERS.values() for name in names)}
+RAISED = {
+    "attempt",
+    "attempts_max",
+    "epoch",
+    *(name for names in COUNTERS.values() for name in names),
+}
 
 
 def steady(value):

@@ -102,7 +102,11 @@ def test_classes_leave_level_1_although_a_member_is_down(tmp_path: Path) -> None
         cluster.wait_serving()
 
         def has_no_switch_due() -> bool:
-            return not any(it["waiting"] for it in cluster.leader().status()["objects"])
+            """But for that to a new shipped text, which comes after the class has left level 1."""
+            return all(
+                not it["waiting"] or it["waiting"].startswith(f"version {it['version'] + 1} waits")
+                for it in cluster.leader().status()["objects"]
+            )
 
         wait_until(has_no_switch_due, PATIENCE, "no class waits for node 3")
         cluster.start()

@@ -23,6 +23,7 @@ class ActiveClass:
         since: log time, date and random seed of the last switch, packed as ``wire.CALL_HEAD``.
         behaviour: 1 if it has run at feature level 1 and has not declared 2 since; needs a lineage.
         kind: this node's ``ObjectClass`` with that fingerprint, or None; not replicated.
+        has_session_leases: that code is, or inherits from, a class whose leases follow sessions.
         is_in_runner: this is a runner's copy of the row, so no other node repeats its calls.
         row: the cache of ``tree.objects.queries.row_of``.
     """
@@ -33,7 +34,7 @@ class ActiveClass:
         self.lineage = self.since = b""
         self.kind: Any = None
         self.row: Any = None
-        self.is_in_runner = False
+        self.is_in_runner = self.has_session_leases = False
 
     def code(self) -> Any:
         """Return the active ``ObjectClass``; raise ``ClassMissing`` if this node lacks it."""

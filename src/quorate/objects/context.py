@@ -1,5 +1,7 @@
 """Time and randomness for replicated classes: from the log entry, and so equal on every node.
 
+A runner draws fresh entropy instead of the entry's seed, since the log has what its calls did.
+
 Outside a call the functions use this machine's clocks and entropy, so that a class also works as a
 plain object. The call is kept per thread, because readers replay calls on their own copies.
 """
@@ -11,8 +13,9 @@ from collections.abc import MutableSequence, Sequence
 from hashlib import shake_128
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from quorate.errors import Refused
 from quorate.late_imports import late_import
-from quorate.objects.wire import CALL_HEAD
+from quorate.objects.wire import CALL_HEAD, SESSION_LEASE_MS
 
 if TYPE_CHECKING:
     from uuid import UUID
@@ -25,7 +28,7 @@ T = TypeVar("T")
 class Random:
     """Some methods of ``random.Random``, with the same results in every version of Python.
 
-    The numbers are predictable; do not use them as secrets.
+    On a cluster and in an actor, each call gets its seed from ``os.urandom``.
     """
 
     def __init__(self, seed: bytes) -> None:
@@ -83,19 +86,21 @@ class Context(threading.local):
     """Thread-local state of the running call: its time, random generator and meter.
 
     ``HERE`` is the only instance; ``with HERE.of(call)`` sets the call for a block.
+    ``is_in_runner`` is set in the processes of runners, and so not in the simulator.
     """
 
     call = b""
     generator: Random | None = None
-    has_read_time = False
+    has_read_time = is_in_runner = False
     meter: Meter | None = None
 
     def __reduce__(self) -> str:
         return "HERE"  # pickle by name: instrumented functions hold this object as a constant
 
     def of(self, call: bytes) -> Context:
-        """Make ``call`` this thread's current call; the returned context manager clears it."""
-        self.call, self.generator, self.has_read_time = call, None, False
+        """Make ``call`` this thread's current call, with its own seed, until the block ends."""
+        self.call, self.has_read_time = call, False
+        self.generator = Random(call[: CALL_HEAD.size])
         return self
 
     def __enter__(self) -> None:
@@ -124,10 +129,22 @@ def monotonic_ms() -> int:
     return int(CALL_HEAD.unpack_from(HERE.call)[0])
 
 
+def session_lease(it: object, earlier: int) -> int:
+    """For a shipped class: what stands in its state for a lease as long as the caller's session.
+
+    It differs from the ``earlier`` value of that lease, so that the nodes see who has asked last.
+    """
+    called = None if HERE.meter is None else HERE.meter.called
+    if called is not None and called is not it:
+        raise Refused("name a lease_ms: the nodes end no lease in a field of another object")
+    return max(SESSION_LEASE_MS, earlier + 1)
+
+
 def random() -> Random:
     """The random number generator of this call: ``quorate.random().choice(items)``."""
     if not HERE.call:
-        return Random(os.urandom(16))
+        return Random(os.urandom(32))
     if HERE.generator is None:
-        HERE.generator = Random(HERE.call[: CALL_HEAD.size])
+        is_fresh = HERE.is_in_runner and HERE.meter is not None and not HERE.meter.is_replay
+        HERE.generator = Random(os.urandom(32) if is_fresh else HERE.call[: CALL_HEAD.size])
     return HERE.generator

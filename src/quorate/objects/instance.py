@@ -377,6 +377,7 @@ class Instance:
                 return failed(f"the cluster's {kind.name} cannot load the object: {error}")
         if not kind.is_transparent:
             meter.is_opaque = True
+        meter.called = it
         value, answer = within(call, meter, self._perform, method, it, body, meter)
         self.has_changed = meter.has_changed
         self.steps = CALL_STEPS + meter.steps + len(body) // BYTES_PER_STEP

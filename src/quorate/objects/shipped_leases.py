@@ -1,8 +1,8 @@
-"""The leases and numbers of the shipped classes after a restore.
+"""What the nodes know of the shipped classes: their holders, and their numbers after a restore.
 
-The old cluster gave out permits, tickets, fences, ids and revisions that the backup does not know.
-The rules are here and not in those classes, so that they also hold for every stored text of them.
-They also apply to subclasses.
+The cluster before a restore gave out permits, tickets, fences, ids and revisions that the backup
+does not know. The rules are here and not in those classes, so that they also hold for every stored
+text of them. They also apply to subclasses, and run none of their methods.
 
 Invariants:
     * while holds are withheld, a command that begins or extends a lease is not run
@@ -18,7 +18,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from quorate.objects.running import Unusable
-from quorate.objects.wire import CALL_HEAD, PARKED, RESULT
+from quorate.objects.wire import CALL_HEAD, NO_CALL, PARKED, RESULT, SESSION_LEASE_MS
 
 RETRY_MS: Final = 500
 """How often a parked command finds out whether the wait is over."""
@@ -26,6 +26,7 @@ RETRY_MS: Final = 500
 _PACKAGE: Final = "quorate.objects.shipped."
 _BLOCKING: Final = "quorate.objects.blocking"
 _WITH_LEASES: Final = ("PriorityLock", "Queue", "Semaphore")
+_WITH_SESSIONS: Final = ("PriorityLock", "Semaphore")
 _NONE: Final = RESULT + b"\xc0"  # in msgpack
 
 _WITHHELD: Final = MappingProxyType(
@@ -76,6 +77,11 @@ def above_floor(instance: Any, floor: int, zxid: int, call: bytes) -> Any:
         return instance
 
 
+def above_deleted(new: Any, zxid: int, call: bytes) -> Any:
+    """A new lock or semaphore whose numbers are above those of any deleted one at its path."""
+    return above_floor(new, 1, zxid, call)
+
+
 def above_zxid(instance: Any, zxid: int, call: bytes) -> Any:
     """The same, whatever the counters are; raises ``Unusable``."""
     name = _shipped_class(instance)
@@ -92,6 +98,8 @@ def _raise_counters(name: str, zxid: int, it: Any) -> None:
             left = job.attempts_max - job.attempt
             job.attempt += left
             job.attempts_max += left
+            if hasattr(job, "epoch"):  # another restore of this backup has the same attempts
+                job.epoch = zxid
 
 
 def class_with_holders(cls: type) -> str:
@@ -101,6 +109,75 @@ def class_with_holders(cls: type) -> str:
         if module.startswith(_BLOCKING) or (module.startswith(_PACKAGE) and name in _WITH_LEASES):
             return name
     return ""
+
+
+def has_session_leases(cls: type) -> bool:
+    """Whether a class is or inherits from one whose leases can last as long as a session."""
+    return class_with_holders(cls) in _WITH_SESSIONS
+
+
+def has_holders(instance: Any, time_ms: int) -> bool:
+    """Whether somebody holds this lock, a permit of this semaphore, or a job of this queue."""
+    name = class_with_holders(instance.active.code().cls)
+    if name in ("", "Barrier") or (it := _fields_of(instance)) is None:
+        return False
+    now_ms = time_ms + instance.clock_offset_ms
+    match name:
+        case "Semaphore":
+            return any(end_ms > now_ms for end_ms in it.ends_ms.values())
+        case "PriorityLock":
+            return bool(_unexpired(it, now_ms)[0])
+        case "Queue":
+            return any(job.attempt and job.due_ms > now_ms for job in it.jobs.values())
+        case "BoundedSemaphore":
+            return bool(it.taken)
+    return it.owner is not None
+
+
+def session_leases_of(instance: Any) -> dict[int, int]:
+    """The permits or tickets that last as long as a session, each with what marks it so."""
+    name = class_with_holders(instance.active.code().cls)
+    if name not in _WITH_SESSIONS or (it := _fields_of(instance)) is None:
+        return {}
+    if name == "Semaphore":
+        return {permit: ms for permit, ms in it.ends_ms.items() if ms >= SESSION_LEASE_MS}
+    return {each.number: each.lease_ms for each in it.tickets if each.lease_ms >= SESSION_LEASE_MS}
+
+
+def without_leases(instance: Any, numbers: list[int], time_ms: int) -> Any:
+    """A copy of an object in which these permits or tickets end now; raises ``Unusable``."""
+    now_ms, ended = time_ms + instance.clock_offset_ms, set(numbers)
+
+    def end_permits(it: Any) -> None:
+        it.ends_ms = {permit: ms for permit, ms in it.ends_ms.items() if permit not in ended}
+
+    def end_tickets(it: Any) -> None:
+        tickets, since_ms = _unexpired(it, now_ms)
+        it.since_ms = now_ms if tickets[0].number in ended else since_ms
+        it.tickets = [each for each in tickets if each.number not in ended]
+
+    is_semaphore = class_with_holders(instance.active.code().cls) == "Semaphore"
+    return instance.amended(NO_CALL, end_permits if is_semaphore else end_tickets)
+
+
+def _unexpired(it: Any, now_ms: int) -> tuple[list[Any], int]:
+    """The tickets of a ``PriorityLock`` that are left, and when the turn of the first began."""
+    tickets, since_ms = it.tickets, it.since_ms
+    while tickets and since_ms + tickets[0].lease_ms <= now_ms:
+        tickets, since_ms = tickets[1:], since_ms + tickets[0].lease_ms
+    return tickets, since_ms
+
+
+def _fields_of(instance: Any) -> Any:
+    """Something with the fields of an object, to read; None if its state cannot be decoded."""
+    if not instance.is_audited:
+        return None
+    try:
+        if instance.is_outdated:
+            return instance.active.code().layout.load_as_views(instance.base())[0]
+        return instance.followed_object() if instance.is_stored else instance.live_object()
+    except Unusable:
+        return None
 
 
 def _shipped_class(instance: Any) -> str:

@@ -11,6 +11,7 @@ The first of these lets code with other fields convert the object. Without chang
 empty.
 """
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from quorate.errors import RemoteProtocolError
@@ -28,6 +29,7 @@ class StoredInstance(Instance):
     """See the module. ``history.calls`` has the changes."""
 
     is_stored: ClassVar[bool] = True
+    _copy: Copy | None = None
 
     @classmethod
     def of_base(cls, active: ActiveClass, path: bytes, base: bytes) -> StoredInstance:
@@ -108,6 +110,28 @@ class StoredInstance(Instance):
             except Unusable:
                 return plain(self.base())
         return self._plain_data
+
+    def amended(self, call: bytes, change: Callable[[Any], None]) -> Instance:  # noqa: ARG002
+        """Return a copy of this object whose state ``change`` has edited; raises ``Unusable``."""
+        it = self.live_object()
+        try:
+            change(it)
+            base = self.active.code().layout.save(it, BASE_BYTES_MAX)[0]
+        except Exception as error:
+            raise Unusable(str(error)) from None
+        new = self.of_base(self.active, self.path, base)
+        new.clock_offset_ms = self.clock_offset_ms
+        return new
+
+    def followed_object(self) -> Any:
+        """Like ``live_object``, but keep the copy and apply only new changes. Do not modify it."""
+        if self.history.kind is not self.active.code():
+            self.history = self.history._replace(kind=self.active.kind)
+        self._copy = self._copy or Copy()
+        try:
+            return self._copy.of(self.history)
+        except Exception as error:
+            raise Unusable(str(error)) from None
 
     def live_object(self) -> Any:
         """Decode the present state into a new instance of the user's class; raises ``Unusable``."""

@@ -37,6 +37,8 @@ WITHDRAW: Final = b".withdraw"
 """A pseudo-method: cancel the token's call if it is still waiting, else return its answer."""
 FORGET: Final = b".forget"
 """Like ``WITHDRAW``, but remove a finished call too."""
+ABANDONED: Final = b".abandoned"
+"""In place of the class of those two: the caller has left without the answer."""
 DESCRIBE: Final = b".describe"
 """A pseudo-query: is the named class active? Without a name: which class has the object?"""
 IMPORT: Final = b".import "
@@ -63,6 +65,9 @@ ANSWER_BYTES_MAX: Final = 64 << 10
 PARKED_BYTES_MAX: Final = 64 << 10
 PARKED_CALLS_MAX: Final = 1_000
 PARKED_KINDS_MAX: Final = 256
+
+SESSION_LEASE_MS: Final = 1 << 62
+"""In the state of a shipped class, a lease of this length or end lasts as long as a session."""
 
 
 def failed(reason: str) -> bytes:

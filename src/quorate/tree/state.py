@@ -25,6 +25,7 @@ from typing import Any, Final, NamedTuple
 from quorate.errors import ClassMissing, InvariantBroken
 from quorate.objects.active import ActiveClass, stored_type
 from quorate.objects.host import Host
+from quorate.objects.shipped_leases import has_session_leases
 from quorate.objects.throttle import Throttle
 from quorate.objects.wire import IMPORT, pack_call
 from quorate.objects.work import set_key
@@ -268,6 +269,9 @@ class State:
         """Call after ``classes`` has changed."""
         self.is_audited = any(active.lineage for active in self.classes.values())
         kinds = [active.kind for active in self.classes.values()]
+        for active in self.classes.values():
+            is_known = bool(active.lineage) and active.kind is not None
+            active.has_session_leases = is_known and has_session_leases(active.kind.cls)
         self.has_users_classes = any(kind is None or not kind.is_shipped for kind in kinds)
 
     def has_runner(self, active: ActiveClass) -> bool:

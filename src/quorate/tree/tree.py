@@ -69,7 +69,7 @@ from quorate.tree.store.table import DEFAULT_PACKING, Packing, Table
 from quorate.tree.store.znode import RECIPE_OWNER, Znode, acl_of, has_ttl, hash_record
 from quorate.tree.watching.feeds import Feeds, is_feed, renew_ring
 from quorate.tree.watching.watch_events import NullWatches, Watches
-from quorate.tree.writes import end_session, remove
+from quorate.tree.writes import remove
 
 _SET_DATA: Final = int(OpCode.SET_DATA)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
@@ -311,7 +311,7 @@ class Tree:
         if session is None or not self._drop_parked(session_id):
             return False
         try:
-            end_session(state, self.watches, state.zxid + 1, session)
+            parked_calls.end_with_leases(state, self.watches, state.zxid + 1, session)
             state.zxid += 1
         except Blocked as blocked:
             state.parking.park(session_id, END_FRAME, blocked.path)

@@ -220,12 +220,14 @@ async def test_no_fence_goes_back_and_no_holder_is_overwritten(cluster, client):
     await client.object("/app/map", KeyValue).set("k", b"v")
     async with client.lock("/app/lock", delay_ms=60_000):
         saved = backup(cluster)
-    fence = await lock.acquire(await lock.request())
+    fence = await lock.acquire(ticket := await lock.request())
+    await lock.release(ticket)
     await client.delete("/app", recursive=True)
     async with client.lock("/app/lock") as hold:
         assert (await bring(cluster, saved)).created == 2
         assert not (await bring(cluster, saved)).rest
-        assert await lock.acquire(ticket := await lock.request()) > fence
+        ticket = await lock.request()
+        assert await lock.acquire(ticket) > fence
         await bring(cluster, saved, overwrites=True)
         assert await lock.queue() == [ticket]
         assert await client.descendants("/app/lock") == [hold.path]

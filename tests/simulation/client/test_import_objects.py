@@ -10,7 +10,7 @@ from quorate.cli.importing import choices
 from quorate.client.core.recipes import calls
 from quorate.objects.classes import register
 from quorate.objects.imported import Saved, encode_import
-from quorate.objects.shipped import KeyValue, Queue, Semaphore
+from quorate.objects.shipped import KeyValue, Queue
 from quorate.objects.values import plain
 from quorate.objects.wire import FAILED, RESTING, RESULT, SAVED, SAVED_HEAD, pack_call
 from quorate.tree.objects import imports
@@ -21,7 +21,7 @@ from simulation.client.test_import_backup import (
     bring,
     keeps_old_numbers,
 )
-from support.heirs import Door, Pool
+from support.heirs import Door, Inbox
 from support.mutants import catches
 from support.shop import Stock
 from support.virtual_time import in_virtual_time
@@ -65,22 +65,24 @@ async def test_a_subclass_of_a_lock_keeps_its_holder(cluster, client):
     assert await door.locked()
 
 
-@pytest.mark.parametrize("cls", [Semaphore, Pool])
+@pytest.mark.parametrize("cls", [Queue, Inbox])
 @catches(keeps_old_numbers)
-@in_virtual_time(objects=(register(Semaphore), register(Pool)))
+@in_virtual_time(objects=(register(Queue), register(Inbox)))
 async def test_numbers_that_have_begun_anew_differ_and_the_advice_raises_them(cluster, client, cls):
     """Also above those that were given out after the backup, and in a runner."""
     it = client.object("/app", cls)
     for _ in range(5):
         saved = backup(cluster)
-        await it.release(last := await it.acquire())
+        last = await it.put(b"")
+        await it.ack((await it.take()).receipt)
     await client.delete("/app")
-    await it.release(await it.acquire())
+    await it.put(b"")
+    await it.ack((await it.take()).receipt)
     assert "--overwrite" not in (await bring(cluster, saved)).advice
     assert "delete it" in (await bring(cluster, saved, overwrites=True)).rest["/app"]
     await client.delete("/app")
     assert (await bring(cluster, saved)).created == (await bring(cluster, saved)).equal == 1
-    assert await it.acquire() > last
+    assert await it.put(b"") > last
 
 
 @pytest.mark.parametrize("other", [{"shape": 2}, {"version": 2}])

@@ -17,6 +17,7 @@ from quorate.node.admin.explanations import warnings
 from quorate.objects.classes import register
 from quorate.objects.shipped import (
     Conflict,
+    Job,
     KeyValue,
     LeaseLost,
     PriorityLock,
@@ -407,6 +408,39 @@ async def test_a_receipt_or_a_revision_of_the_gap_is_refused(cluster, ann):
         await values.set("key", b"new")
         with pytest.raises(Conflict):
             await values.compare_and_set("key", b"late", revision)
+
+
+def counts_receipts_by_attempts_alone(patches):
+    patches.put(Job, "receipt", property(lambda job: (job.id, job.attempt)))
+
+
+@catches(counts_receipts_by_attempts_alone)
+@restored(objects=SHIPPED)
+async def test_two_restores_of_one_backup_give_different_receipts(cluster, ann):
+    """The second cluster refuses the receipt of the first."""
+    await ann.object("/q", SharedQueue).put(b"work")
+    await back_up(cluster)
+    jobs = []
+    for _ in range(2):
+        await restore(cluster)
+        async with cluster.connect() as bob:
+            jobs.append(await bob.object("/q", SharedQueue).take())
+    assert jobs[0].attempt == jobs[1].attempt
+    async with cluster.connect() as bob:
+        with pytest.raises(LeaseLost):
+            await bob.object("/q", SharedQueue).ack(jobs[0].receipt)
+        await bob.object("/q", SharedQueue).ack(jobs[1].receipt)
+
+
+@restored(objects=SHIPPED)
+async def test_a_permit_of_the_backup_ends_with_its_old_session(cluster, ann):
+    """That session ends with the wait at the latest."""
+    await ann.object("/s", SharedSemaphore).acquire()
+    await back_up(cluster)
+    began = await restore(cluster)
+    async with cluster.connect() as bob:
+        await bob.object("/s", SharedSemaphore).acquire()
+    assert WAIT_SECONDS <= now() - began < WAIT_SECONDS + 2
 
 
 @restored(groups=2)

@@ -71,6 +71,59 @@ def test_a_job_is_retried_until_it_is_dead():
     assert (queue.dead(), queue.size()) == (None, 1)
 
 
+def test_a_dead_job_cannot_be_retried():
+    """The refusal says what to do. While its last attempt runs, a job can still be kept longer."""
+    queue = Timed(Queue)
+    queue.put(b"", attempts=1)
+    receipt = queue.take(100).receipt
+    queue.retry(receipt, after_ms=200)
+    queue.now_ms = 200
+    with pytest.raises(LeaseLost, match="no attempts left; put its data again"):
+        queue.retry(queue.dead().receipt)
+    queue.ack(receipt)
+
+
+@pytest.mark.parametrize(
+    ("limit", "per_ms"),
+    [(3, 1_000), (700, 1), (40_000_000, 60_000), (59_999_999, 60_000), (10**13 + 1, YEAR_MS)],
+)
+def test_a_rate_limiter_refills_exactly_its_limit_in_each_period(limit, per_ms):
+    """Also if a token takes no whole number of microseconds, and in small parts."""
+    limiter = Timed(RateLimiter)
+    limiter.configure(limit, per_ms)
+    assert limiter.try_acquire("a", limit)
+    assert (limiter.try_acquire("a"), limiter.wait_ms("a", limit)) == (False, per_ms)
+    part = limit // 3
+    for taken in range(1, 10):
+        limiter.now_ms += limiter.wait_ms("a", part)
+        assert limiter.try_acquire("a", part)
+        assert limiter.now_ms == -(-taken * part * per_ms // limit)
+
+
+def test_a_changed_limit_keeps_what_was_used():
+    """Two processes that disagree on the limit get no more than the higher one."""
+    limiter, granted = Timed(RateLimiter), 0
+    for limit in [20, 3] * 30:
+        limiter.configure(limit, 86_400_000)
+        granted += limiter.try_acquire("ann")
+    assert granted == 20
+    limiter.configure(25, 3_600_000)
+    assert sum(limiter.try_acquire("ann") for _ in range(30)) == 5
+
+
+def test_what_exceeds_a_lowered_limit_counts_for_one_old_period():
+    """A key that has used 1,000 a second does not wait 1,000 minutes at one a minute."""
+    limiter = Timed(RateLimiter)
+    limiter.configure(1_000)
+    limiter.acquire("a", 1_000)
+    limiter.acquire("b", 1_000)
+    limiter.configure(1, 60_000)
+    assert limiter.wait_ms("a") == 61_000
+    limiter.now_ms = 61_000
+    assert [limiter.try_acquire(key) for key in "aabb"] == [True, False, True, False]
+    assert limiter.wait_ms("a") == 60_000
+
+
 def test_a_rate_limiter_allows_a_burst_and_then_its_rate():
     """Keys are independent, and idle ones are forgotten."""
     limiter = Timed(RateLimiter)
@@ -172,6 +225,17 @@ def test_a_full_object_fits_and_can_be_emptied(cls, fill, use):
     assert len(it.instance.data()) < 1_000_000
     use(it)
     fill(it, 0)
+
+
+@pytest.mark.long
+def test_a_full_rate_limiter_can_be_given_any_limit():
+    """The change rewrites every bucket, within the steps and the size that an object may have."""
+    limiter = Timed(RateLimiter)
+    limiter.configure(10**13, YEAR_MS)
+    for number in range(10_000):
+        limiter.acquire(f"{number:080}", 10**13)
+    limiter.configure(1, YEAR_MS)
+    assert limiter.wait_ms(f"{0:080}") == 2 * YEAR_MS
 
 
 @pytest.mark.parametrize("cls", [Counter, KeyValue, PriorityLock, Queue, RateLimiter, Semaphore])

@@ -33,6 +33,7 @@ from struct import Struct
 from typing import Any, Final, NoReturn
 
 from quorate.node.event_log import set_levels
+from quorate.objects.context import HERE
 from quorate.objects.runner.core import NO_ITEM, Runner
 from quorate.objects.work import CPU_MS_MAX, LANES, SLOW, WALL_MS_MAX
 
@@ -189,6 +190,7 @@ def _limit(memory_bytes: int, stack: int) -> None:
 
 
 def _serve(link: socket.socket, lane: int, runner: Runner) -> None:
+    HERE.is_in_runner = True
     records: list[dict[str, Any]] = []
     logging.Logger.callHandlers = lambda _, record: _keep(records, record)  # type: ignore[assignment,method-assign]
     set_timers = partial(_set_timers, CPU_MS_MAX[lane], WALL_MS_MAX[lane])

@@ -315,6 +315,7 @@ _REALS: Final = "sqrt exp log log2 log10 sin cos tan atan2 fabs isnan isinf isfi
 
 FUNCTIONS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((context.now, context.monotonic_ms, context.random), free),
+    context.session_lease: free,
     **dict.fromkeys((functools.partial, typing.cast, SimpleNamespace), free),
     **dict.fromkeys((contextlib.suppress, contextlib.nullcontext), free),
     **dict.fromkeys((operator.itemgetter, operator.attrgetter, operator.methodcaller), free),

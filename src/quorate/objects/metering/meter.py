@@ -57,16 +57,18 @@ class Meter(Journal):
         is_replay: the call has run on this node before; it logs and prints nothing.
 
     Attributes:
+        called: the object whose command or query runs; None in a replay.
         is_spent: the call ran out of steps, whatever it did afterwards.
         is_opaque: it may have made changes that are not in the journal.
         can_undo: every change in the journal has an inverse.
     """
 
-    __slots__ = ("is_replay", "steps_for_output")
+    __slots__ = ("called", "is_replay", "steps_for_output")
 
     def __init__(self, steps: int, is_replay: bool = False) -> None:
         self.steps = self.left = self.spare = self.steps_for_output = steps
         self.is_replay = is_replay
+        self.called: Any = None
         self.is_spent = self.is_opaque = False
         self.can_undo = True
         self.touched = []

@@ -20,7 +20,12 @@ from quorate.objects.imported import imported
 from quorate.objects.instance import Instance
 from quorate.objects.runner.live import SMALL_BYTES, LiveObject
 from quorate.objects.running import History, Unusable
-from quorate.objects.shipped_leases import above_floor, withheld_answer
+from quorate.objects.shipped_leases import (
+    above_deleted,
+    above_floor,
+    has_session_leases,
+    withheld_answer,
+)
 from quorate.objects.wire import (
     CONVERTING,
     EXACT_BYTES,
@@ -254,8 +259,11 @@ class Runner:
 
     def _target(self, it: _Open, live: Any, call: bytes) -> Any:
         """The object that a command runs on. A new one is sent whole, as it has not been saved."""
-        live = live or _new(it.active, it.path, call)
         moment = self._work.moment
+        if live is None:
+            live = _new(it.active, it.path, call)
+            if has_session_leases(it.active.kind.cls):
+                live = _live(above_deleted(live, moment.zxid, call))
         raised = above_floor(live, moment.floor, moment.zxid, call) if moment.floor else live
         return live if raised is live else _live(raised)
 

@@ -1,7 +1,7 @@
 """Replicated classes that come with quorate; see docs/reference/shipped-objects.md.
 
-They use nothing that a user's class could not. An edit reaches a cluster as that of a user's class
-does; until then, nodes run the copies in ``migration/released/``.
+An edit reaches a cluster as that of a user's class does; until then, nodes run the copies in
+``migration/released/``. What the nodes do for them beyond that is in ``shipped_leases.py``.
 """
 
 from quorate.objects.shipped.counter import Counter, SharedCounter

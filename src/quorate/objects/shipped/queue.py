@@ -20,11 +20,12 @@ class Job:
     attempts_max: int
     due_ms: int
     attempt: int = 0
+    epoch: int = field(default=0, kw_only=True)  # the nodes set it anew after each restore
 
     @property
     def receipt(self) -> tuple[int, int]:
         """Identifies this attempt to ``ack`` and ``retry``."""
-        return self.id, self.attempt
+        return self.id, self.epoch + self.attempt
 
 
 @dataclass
@@ -43,8 +44,7 @@ class Queue:
         check_range("attempts", attempts, 1, 1_000_000)
         if self.data_bytes + len(data) + 80 * len(self.jobs) > refusals.CONTENT_BYTES_MAX:
             raise Full(f"no space beside {len(self.jobs):,} jobs; acknowledge some")
-        self.last_id += 1
-        self.data_bytes += len(data)
+        self.last_id, self.data_bytes = self.last_id + 1, self.data_bytes + len(data)
         self.jobs[self.last_id] = Job(self.last_id, data, attempts, monotonic_ms() + delay_ms)
         return self.last_id
 
@@ -72,7 +72,10 @@ class Queue:
     def retry(self, receipt: tuple[int, int], after_ms: int = 0) -> None:
         """End the lease ``after_ms`` from now: give a job back, or keep it longer."""
         check_range("after_ms", after_ms, 0)
-        self._job(receipt).due_ms = monotonic_ms() + after_ms
+        job, now_ms = self._job(receipt), monotonic_ms()
+        if job.attempt == job.attempts_max and job.due_ms <= now_ms:
+            raise LeaseLost(f"job {job.id} has no attempts left; put its data again, and ack it")
+        job.due_ms = now_ms + after_ms
 
     @query
     def dead(self) -> Job | None:
@@ -87,7 +90,7 @@ class Queue:
 
     def _job(self, receipt: tuple[int, int]) -> Job:
         job = self.jobs.get(receipt[0])
-        if job is None or job.receipt != receipt:
+        if job is None or receipt[1] not in (job.receipt[1], job.attempt):  # 0.3.0 sends the latter
             raise LeaseLost(f"job {receipt[0]} was acknowledged or taken again")
         return job
 

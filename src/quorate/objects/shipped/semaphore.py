@@ -1,7 +1,7 @@
 """A replicated semaphore whose permits are leases.
 
-A permit is a number, so any process can renew or release it. ``client.semaphore`` ties permits to
-sessions instead.
+A permit is a number, so any process can renew or release it. One without ``lease_ms`` has no end
+here; the nodes end it with its session (``tree/objects/session_leases.py``).
 
 Invariant: a permit is granted only while fewer than ``permits`` leases run.
 """
@@ -9,7 +9,8 @@ Invariant: a permit is granted only while fewer than ``permits`` leases run.
 from dataclasses import dataclass, field
 
 from quorate.objects import NotYet, Shared, command, monotonic_ms, query
-from quorate.objects.shipped.refusals import LeaseLost, check_range
+from quorate.objects.context import session_lease
+from quorate.objects.shipped.refusals import YEAR_MS, LeaseLost, check_range
 
 
 @dataclass
@@ -27,39 +28,48 @@ class Semaphore:
         self.permits = permits
 
     @command
-    def acquire(self, lease_ms: int = 30_000) -> int:
-        """Wait for a permit; return its number, which rises with every grant."""
-        check_range("lease_ms", lease_ms, 1)
-        now_ms, running = monotonic_ms(), self._running()
+    def acquire(self, lease_ms: int | None = None) -> int:
+        """Wait for a permit; return its number, which rises with every grant.
+
+        It lasts for ``lease_ms``, or else as long as the caller's session.
+        """
+        end_ms, running = self._lease_end_ms(lease_ms, 0), self._running()
         if len(running) >= self.permits:
-            raise NotYet(retry_ms=min(running.values()) - now_ms if running else None)
+            now_ms = monotonic_ms()
+            raise NotYet(retry_ms=min([now_ms + YEAR_MS, *running.values()]) - now_ms)
         self.last_permit += 1
-        self.ends_ms = running | {self.last_permit: now_ms + lease_ms}
+        self.ends_ms = running | {self.last_permit: end_ms}
         return self.last_permit
 
     @command
-    def try_acquire(self, lease_ms: int = 30_000) -> int | None:
+    def try_acquire(self, lease_ms: int | None = None) -> int | None:
         """A permit if one is available now."""
         return self.acquire(lease_ms) if self.available() else None
 
     @command
-    def renew(self, permit: int, lease_ms: int = 30_000) -> None:
-        """Keep a permit for ``lease_ms`` from now."""
-        check_range("lease_ms", lease_ms, 1)
+    def renew(self, permit: int, lease_ms: int | None = None) -> None:
+        """Keep a permit for ``lease_ms`` from now, or else as long as the caller's session."""
+        end_ms = self._lease_end_ms(lease_ms, self.ends_ms.get(permit, 0))
         self.release(permit)
-        self.ends_ms[permit] = monotonic_ms() + lease_ms
+        self.ends_ms[permit] = end_ms
 
     @command
     def release(self, permit: int) -> None:
         """Give a permit back."""
         if self.ends_ms.get(permit, 0) <= monotonic_ms():
-            raise LeaseLost(f"permit {permit} has expired or was released")
+            raise LeaseLost(f"permit {permit} was released, or its lease or its session has ended")
         del self.ends_ms[permit]
 
     @query
     def available(self) -> int:
         """How many permits could be granted now."""
         return max(0, self.permits - len(self._running()))
+
+    def _lease_end_ms(self, lease_ms: int | None, earlier_ms: int) -> int:
+        if lease_ms is None:
+            return session_lease(self, earlier_ms)
+        check_range("lease_ms", lease_ms, 1)
+        return monotonic_ms() + lease_ms
 
     def _running(self) -> dict[int, int]:
         now_ms = monotonic_ms()

@@ -12,6 +12,7 @@ differently.
 Invariants:
     * a switch is proposed only after every member with data has offered the new code, and after
       that code has converted every object here, so that a faulty conversion stays out of the log
+    * a shipped text is replaced only from feature level 4, so that 0.3.0 can come back until then
     * a class keeps the number of its behaviour until its code declares another
 """
 
@@ -21,8 +22,11 @@ from typing import Any, Final, TypeAlias
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import FIRST_BEHAVIOUR, LATEST_BEHAVIOUR
+from quorate.objects.own_files import is_shipped
 from quorate.objects.running import Unusable
+from quorate.objects.shipped_leases import has_session_leases
 from quorate.objects.wire import pack_call
+from quorate.replication.levels import LEVEL_WITH_SESSION_LEASES
 from quorate.tree.objects import classes
 from quorate.tree.objects.classes import Switch
 from quorate.tree.state import State
@@ -44,6 +48,8 @@ _NOT_FOR_BEHAVIOUR_1: Final = (
     "the class has behaviour 1, by whose rules a node of 0.3.0 could not run this code; add "
     "@quorate.behaviour(2) (docs/operations/compatibility.md)"
 )
+
+_FOR_LEVEL: Final = f"waits for feature level {LEVEL_WITH_SESSION_LEASES}"
 
 OFFERS: Final = (~3).to_bytes(8, signed=True)
 _OFFER: Final = Struct(">qqqq")
@@ -212,6 +218,8 @@ class ClassSwitches:
                 return True
             if active is None or not active.lineage or active.fingerprint == kind.fingerprint:
                 continue
+            if self._state.host.waiting_for.get(name, "").endswith(_FOR_LEVEL):
+                continue
             offers = [each.get(key) for _, each in self._heard.values()]
             if not self._held_back.get(name) and all(o == (kind.fingerprint, 0) for o in offers):
                 return name not in self._retired
@@ -292,6 +300,8 @@ class ClassSwitches:
                 why += f". Meanwhile this node serves no client: {active.why_missing()}"
             host.waiting_for[name] = f"{change} waits for {nodes}: {why}"
             self._trials.pop(name, None)
+        elif self._needs_higher_level(run):
+            host.waiting_for[name] = f"{change} {_FOR_LEVEL}"
         elif not self._epoch:
             host.waiting_for[name] = f"{change} waits for the leader; see its log"
         elif now_ms >= self._retry_ms.get(name, 0) and self._passes(run, now_ms):
@@ -300,6 +310,16 @@ class ClassSwitches:
         elif reason := self._held_back.get(name):
             host.waiting_for[name] = f"{change} is held back: {reason}"
         return []
+
+    def _needs_higher_level(self, run: Switch) -> bool:
+        """Whether a switch replaces a shipped text of 0.3.0, or brings leases of sessions."""
+        if self._state.level >= LEVEL_WITH_SESSION_LEASES or run.version in (0, run.previous):
+            return False
+        kind, active = self._kind(run.name), self._state.classes.get(run.name)
+        old = active.kind.code.files if active is not None and active.kind is not None else ()
+        texts = {file.name: file.text for file in old if is_shipped(file.name)}
+        is_replaced = any(texts.get(file.name, file.text) != file.text for file in kind.code.files)
+        return is_replaced or has_session_leases(kind.cls)
 
     def _passes(self, run: Switch, now_ms: int) -> bool:
         """Go on with the trial of a switch; return whether it is over and has succeeded."""

@@ -13,6 +13,7 @@ from quorate.service.objects.class_switches import OFFERS, ClassSwitches
 from quorate.service.objects.runner_schedule import RunnerSchedule
 from quorate.service.settings import ServiceSettings
 from quorate.tree.objects.calls import FROZEN_PATIENCE_MS
+from quorate.tree.objects.session_leases import lapsed
 from quorate.tree.state import State
 
 NOTICES: Final = (OFFERS, HASHES, DOUBTS, VOTES, OVERDUE)
@@ -108,7 +109,12 @@ class ObjectUpkeep:
         runs: list[Wake] = []
         for path in host.timers.take(host.time_ms, WAKES_MAX):
             host.timers.set(path, host.time_ms + RETRY_MS)  # until the run is applied
-            if path in state.objects and state.has_runner(state.objects[path].instance.active):
+            znode = state.objects.get(path)
+            if (
+                znode is not None
+                and state.has_runner(znode.instance.active)
+                and not lapsed(state, path)
+            ):
                 self._schedule.add_wake(path)
             else:
                 runs.append(Wake(path))

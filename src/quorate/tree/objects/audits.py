@@ -21,6 +21,7 @@ from quorate.objects.host import AuditHashes
 from quorate.objects.running import Unusable
 from quorate.tree.objects import unaudited
 from quorate.tree.objects import znodes as objects
+from quorate.tree.objects.holders import HELD
 from quorate.tree.paths import parent_of
 from quorate.tree.state import Frozen, State
 from quorate.tree.store.restore import read_znode
@@ -163,9 +164,10 @@ def seal(state: State, zxid: int, hashes: bytes) -> None:
 
 def copy_of(state: State, path: bytes) -> bytes:
     """This node's copy of a frozen object, with its parent's counters, for ``settle``."""
-    records = list(_records(state, path).values())
+    by_path = _records(state, path)
+    records = list(by_path.values())
     if sum(map(len, records[1:])) > PARKED_BYTES_MAX:
-        del records[1:]
+        records = [it for each, it in by_path.items() if each == path or each.endswith(HELD)]
     parent = state.find(parent_of(path))
     counters = (0, 0, 0) if parent is None else (parent.pzxid, parent.cversion, parent.sequence)
     return _PARENT.pack(state.zxid, *counters) + b"".join(records)

@@ -11,9 +11,10 @@ from typing import Any, Final, NamedTuple
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass, stored_type
 from quorate.objects.running import Unusable
-from quorate.objects.shipped_leases import class_with_holders
+from quorate.objects.shipped_leases import above_deleted, class_with_holders
 from quorate.objects.throttle import FREE_STEPS
 from quorate.objects.wire import (
+    ABANDONED,
     CALL_HEAD,
     DESCRIBE,
     FORGET,
@@ -36,13 +37,14 @@ from quorate.objects.wire import (
 from quorate.objects.work import command_key
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
+from quorate.replication.levels import LEVEL_WITH_SESSION_LEASES
 from quorate.replication.old_levels import LEVEL_WITH_IMPORTS, LEVEL_WITH_ORDER
 from quorate.tree.access.acl import CREATE, OPEN_ACL, READ, WRITE, Acl, read_acl, resolve_acl
 from quorate.tree.limits.footprint import OBJECT_FACTOR, counted_bytes
 from quorate.tree.limits.reserve import NO_RESERVE
 from quorate.tree.limits.work import NAME_WORK
-from quorate.tree.objects import imports, unaudited
-from quorate.tree.objects.parked_calls import park, wake, why_not_parked, withdraw
+from quorate.tree.objects import imports, session_leases, unaudited
+from quorate.tree.objects.parked_calls import abandon, park, wake, why_not_parked, withdraw
 from quorate.tree.objects.queries import Query
 from quorate.tree.objects.znodes import (
     SEED_SHIFT,
@@ -107,7 +109,10 @@ def apply_call(
     if state.is_audited:  # so that sessions and fences never depend on users' code
         state.zxid = txn.zxid
     if asked in (WITHDRAW, FORGET):
-        answer = withdraw(state, txn, path, token, asked == FORGET)
+        if name == ABANDONED and state.level >= LEVEL_WITH_SESSION_LEASES:
+            answer = abandon(state, txn, path, token)
+        else:
+            answer = withdraw(state, txn, path, token, asked == FORGET)
     else:
         if asked[:8] == IMPORT and state.level >= LEVEL_WITH_IMPORTS:
             answer = _import(state, txn, path, name, acl, asked)
@@ -150,6 +155,8 @@ def _call(
         instance = _new(active, path, call)
         if state.floor:  # the old cluster may have had it
             instance = raised_above_floor(state, instance, txn.zxid, call)
+        if active.has_session_leases and state.level >= LEVEL_WITH_SESSION_LEASES:
+            instance = above_deleted(instance, txn.zxid, call)
         znode = ObjectZnode(instance, _acl(state, txn, acl), txn.zxid, txn.time_ms)
         state.throttle.charge(method_key(name, asked), znode.instance.creation_steps, state.time_ms)
         state.admit(path, znode)
@@ -162,8 +169,9 @@ def _call(
                 return _unless_doubted(state, path, unconvertible(str(error)))
         if state.floor:
             cross_gap(state, path, znode, txn.zxid, call)
+    leases = session_leases.before_command(state, znode) if active.has_session_leases else None
     answer = run(state, path, znode, call, txn.session.session_id, token, 0)
-    answer = _finish(state, txn, path, znode, token, asked, answer, parent)
+    answer = _finish(state, txn, path, znode, token, asked, answer, parent, leases)
     return _unless_doubted(state, path, answer) if state.host.doubts else answer
 
 
@@ -235,8 +243,11 @@ def _recorded_call(
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         return answer
     note_call(state, path, txn.zxid, False)
+    leases = session_leases.before_command(state, znode) if active.has_session_leases else None
+    if leases and parent is not None:  # a new object has come with the effect of this command
+        leases = {}
     answer = take_effect(state, path, znode.instance, effect, asked, caller)
-    answer = _finish(state, txn, path, znode, token, asked, answer, parent)
+    answer = _finish(state, txn, path, znode, token, asked, answer, parent, leases)
     return _unless_doubted(state, path, answer) if state.host.doubts else answer
 
 
@@ -249,6 +260,7 @@ def _finish(
     asked: bytes,
     answer: bytes,
     parent: Znode | None,
+    leases: dict[int, int] | None,
 ) -> bytes:
     """Act on the answer of a command. With ``parent`` the object is new, unless it refuses."""
     instance = znode.instance
@@ -269,14 +281,21 @@ def _finish(
         add_child(state, txn, path, znode, parent)
         publish(state)
     if is_parked:
-        return PARKED + park(state, txn, path, znode, token, asked)
+        answer += park(state, txn, path, znode, token, asked)
+        if leases and session_leases.end_lapsed(state, txn.watches, path, txn.zxid, txn.time_ms):
+            wake(state, txn.watches, path, txn.zxid, txn.time_ms)
+        return answer
     data = counted_data(state, path, znode, parent is not None)
     changed(state, txn.watches, path, znode, data, txn.zxid, txn.time_ms)
     if instance.is_audited or instance.history.calls:
         unaudited.guess(state, path, len(asked))
     else:  # at level 1 it has a new base
         unaudited.settle(state, path, znode)
-    if znode.children and (not instance.is_audited or instance.has_changed):
+    has_changed = not instance.is_audited or instance.has_changed
+    if leases is not None:
+        session_leases.after_command(state, txn, path, token, leases)
+        has_changed |= session_leases.end_lapsed(state, txn.watches, path, txn.zxid, txn.time_ms)
+    if znode.children and has_changed:
         wake(
             state, txn.watches, path, txn.zxid, txn.time_ms, steps, method_key(instance.name, asked)
         )

@@ -154,5 +154,6 @@ def _note_work(state: State, name: bytes) -> None:
         if instance.name == name:
             if instance.is_outdated:
                 host.outdated[path] = None
-            if znode.children:
+            may_have_lapsed = instance.active.has_session_leases and znode.pzxid > znode.mzxid
+            if znode.children or may_have_lapsed:
                 host.timers.set(path, 0)

@@ -18,7 +18,7 @@ from quorate.objects.shipped_leases import class_with_holders
 from quorate.objects.wire import IMPORT, IMPORT_HEAD, RESTING, failed, pack_call
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.access.acl import Acl
-from quorate.tree.objects import unaudited, znodes
+from quorate.tree.objects import session_leases, unaudited, znodes
 from quorate.tree.objects.parked_calls import wake
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.state import State, Transaction
@@ -74,6 +74,7 @@ def create(state: State, txn: Transaction, path: bytes, new: Any, acl: Acl, pare
     state.admit(path, znode)
     znodes.add_child(state, txn, path, znode, parent)
     _finish(state, txn, path, znode)
+    session_leases.end_lapsed(state, txn.watches, path, txn.zxid, txn.time_ms)  # it has no session
 
 
 def replace(state: State, txn: Transaction, path: bytes, new: Any) -> None:

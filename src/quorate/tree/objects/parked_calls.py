@@ -29,6 +29,8 @@ from quorate.objects.work import waiting_key
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.old_levels import LEVEL_WITH_ORDER
 from quorate.tree.access.acl import READ, WRITE
+from quorate.tree.objects import session_leases
+from quorate.tree.objects.holders import HELD, follows_sessions
 from quorate.tree.objects.znodes import (
     SEED_SHIFT,
     add_child,
@@ -48,10 +50,13 @@ from quorate.tree.sessions.sessions import ADOPTED, DISMISSED, Session
 from quorate.tree.state import State, Transaction
 from quorate.tree.store.znode import ObjectZnode, Znode, czxid_of, data_of
 from quorate.tree.watching.watch_events import EventSink
-from quorate.tree.writes import remove, require
+from quorate.tree.writes import end_session, remove, require
 
 LOCKED_RETRY_MS: Final = 20
 """After this time, the calls of an object that a transaction had locked are tried again."""
+
+ENDS_MAX: Final = 100
+"""In so many objects the leases of a session end with it; the others follow by their timers."""
 
 
 def _child_path(state: State, path: bytes, session: Session, token: int) -> bytes:
@@ -104,12 +109,16 @@ def why_not_parked(
     state.admit(child, Znode(PARKED + asked, znode.acl, 0, 0, session.session_id))
     if len(asked) > PARKED_BYTES_MAX:
         return "it would have to wait, which a call with more than 64 KiB of arguments cannot"
-    if len(znode.children or ()) >= PARKED_CALLS_MAX:
+    if len(znode.children or ()) >= PARKED_CALLS_MAX and _count_calls(znode) >= PARKED_CALLS_MAX:
         return f"it would have to wait, and {PARKED_CALLS_MAX} calls wait already; try again later"
     waiting = waiting_calls(state, znode)
     if len(waiting) >= PARKED_KINDS_MAX and asked not in waiting:
         return f"it would have to wait, and {len(waiting)} different calls wait; try again later"
     return ""
+
+
+def _count_calls(znode: ObjectZnode) -> int:
+    return len([child for child in znode.children or () if not child.endswith(HELD)])
 
 
 def park(
@@ -154,6 +163,23 @@ def calls_to_try(state: State, znode: ObjectZnode) -> tuple[list[bytes], list[in
 def retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
     """Try an object's parked calls because time has passed; return whether one was answered."""
     state.host.timers.cancel(path)
+    has_ended = session_leases.end_lapsed(state, watches, path, state.zxid + 1, date_ms)
+    return _retry(state, watches, path, date_ms) or has_ended
+
+
+def end_with_leases(state: State, watches: EventSink, zxid: int, session: Session) -> None:
+    """End a session, and in the same transaction its permits and tickets; raises ``Blocked``."""
+    assert zxid == state.zxid + 1
+    paths = session_leases.objects_held_by(state, session)
+    end_session(state, watches, zxid, session)
+    for count, path in enumerate(paths):
+        if count < ENDS_MAX:
+            retry(state, watches, path, state.objects[path].mtime)
+        else:
+            set_timer(state, path, 0)
+
+
+def _retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
     znode = state.objects.get(path)
     if znode is not None and state.has_runner(znode.instance.active):
         set_timer(state, path, 0)  # for the leader, which has a runner convert and wake it
@@ -195,6 +221,8 @@ def wake(
     rights, is withdrawn: its client sends it again, and learns the reason if there is one.
     """
     znode = state.objects[path]
+    if not method and follows_sessions(state, znode):  # a command has seen to that itself
+        session_leases.settle(state, watches, path, zxid, date_ms)
     waiting = waiting_calls(state, znode)
     state.touch(path, znode)
     has_runner = state.has_runner(znode.instance.active)
@@ -210,7 +238,7 @@ def wake(
             child_path = waiting[asked][0]
             child = state.find(child_path)
             assert child is not None
-            answer = WITHDRAWN
+            answer, leases = WITHDRAWN, session_leases.before_command(state, znode)
             if not (instance.is_audited or has_runner) or may_wait(state, path, znode, child):
                 caller = (child.ephemeral_owner, int(child_path.rpartition(b"-")[2]))
                 if has_runner:
@@ -233,6 +261,9 @@ def wake(
             elif answer[:1] == RESULT:
                 data = counted_data(state, path, znode, False)
                 changed(state, watches, path, znode, data, zxid, date_ms)
+                if leases is not None:
+                    txn = Transaction(state.sessions[child.ephemeral_owner], zxid, date_ms, watches)
+                    session_leases.after_command(state, txn, path, caller[1], leases)
             elif answer != WITHDRAWN and is_over_quota(znode):
                 answer = failed("a quota would be exceeded; nothing changed")
             if instance.is_audited and answer != WITHDRAWN:
@@ -276,6 +307,17 @@ def _unlist(waiting: dict[bytes, list[bytes]], asked: bytes, child_path: bytes) 
     waiting[asked].remove(child_path)
     if not waiting[asked]:
         del waiting[asked]
+
+
+def abandon(state: State, txn: Transaction, path: bytes, token: int) -> bytes:
+    """Like ``FORGET``, and end the leases that the call began: nobody knows their numbers."""
+    if not session_leases.give_back(state, txn, path, token):
+        return withdraw(state, txn, path, token, True)
+    if _child_path(state, path, txn.session, token) in state.znodes:
+        withdraw(state, txn, path, token, True)
+    if session_leases.end_lapsed(state, txn.watches, path, txn.zxid, txn.time_ms):
+        wake(state, txn.watches, path, txn.zxid, txn.time_ms)
+    return WITHDRAWN
 
 
 def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget: bool) -> bytes:

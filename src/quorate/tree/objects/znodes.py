@@ -184,6 +184,8 @@ def take_conversion(
         changed(state, watches, path, znode, new.history.base, zxid, date_ms)
     else:  # no value changes on the way from an earlier level
         recount(state, path, znode, new.history.base)
+    if new.active.has_session_leases and znode.sequence:  # a session may have ended meanwhile
+        host.timers.set(path, 0)
     host.outdated.pop(path, None)
     host.unconverted.pop(path, None)
     host.wants_snapshot |= not (old.is_audited or host.outdated or host.unconverted)

@@ -26,6 +26,7 @@ from quorate.client.errors import Conflict, NoAuth, NoNode, Unsupported
 from quorate.client.values import AclEntry
 from quorate.errors import CallFailed, OutcomeUnknown, QuorateError
 from quorate.objects.wire import (
+    ABANDONED,
     DESCRIBE,
     FAILED,
     FORGET,
@@ -41,6 +42,9 @@ from quorate.protocol.zookeeper import ErrorCode, OpCode
 
 ACTIVATION_MS: Final = 10_000
 """How long a call waits for a class that its node has, but the cluster does not run yet."""
+
+GRANTING: Final = (b"acquire ", b"try_acquire ", b"request ")
+"""How the calls of a shipped class begin whose answer is the only way to release what they got."""
 
 _VALUES_OF_ERRORS: Final[dict[int, bytes]] = {ErrorCode.UNIMPLEMENTED: INACTIVE}  # no class at all
 _CALL: Final = int(OpCode.CALL)
@@ -124,13 +128,16 @@ class ParkedCall(Participant):
         path: the object's path.
         token: the call's number within the session.
         parked: its PARKED answer; empty to withdraw a call whose answer never came.
+        abandons: the service should also end the permit or ticket that the call may have got.
 
     Attributes:
         answer: the final answer or WITHDRAWN, once ``was_granted``.
         refusal: set if the call was withdrawn because the caller may not read its answer.
     """
 
-    def __init__(self, path: str, token: int, parked: bytes, *, root: str = "") -> None:
+    def __init__(
+        self, path: str, token: int, parked: bytes, *, root: str = "", abandons: bool = False
+    ) -> None:
         super().__init__(path, "", root=root)
         self.answer = b""
         self.refusal: NoAuth | None = None
@@ -138,6 +145,7 @@ class ParkedCall(Participant):
         self._is_removed = False
         self._token = token
         self._adopter = 0
+        self._class = ABANDONED if abandons else b""
         self._name = parked[1:].decode()
 
     def run(self) -> Steps[None]:
@@ -179,7 +187,7 @@ class ParkedCall(Participant):
     def _send(self, asked: bytes) -> Steps[bytes]:
         while True:
             try:
-                return (yield from ask(command(*self._at(), b"", asked, self._token)))
+                return (yield from ask(command(*self._at(), self._class, asked, self._token)))
             except Conflict:  # the call has moved here, and is not claimed yet
                 self._ask_for_claim(ADOPTED)
                 yield self.core.now_ms + RETRY_MS
