@@ -114,7 +114,7 @@ class BadVersion(Refused):
 
 
 class NotEmpty(Refused):
-    """A znode with children cannot be deleted."""
+    """A znode with children cannot be deleted, nor can an object with holders."""
 
 
 class NoAuth(Refused):
@@ -238,7 +238,13 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.NO_NODE: (NoNode, "there is no such znode"),
     ErrorCode.NODE_EXISTS: (NodeExists, "the znode already exists"),
     ErrorCode.BAD_VERSION: (BadVersion, "it has another version; read it again"),
-    ErrorCode.NOT_EMPTY: (NotEmpty, "it has children"),
+    ErrorCode.NOT_EMPTY: (
+        NotEmpty,
+        (
+            "it has children, or is a lock, semaphore or queue object with holders; release those "
+            "first, or delete it with recursive=True and force=True"
+        ),
+    ),
     ErrorCode.NO_AUTH: (
         NoAuth,
         "its access control list does not permit this, or the client has no grant for it",

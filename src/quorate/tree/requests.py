@@ -34,7 +34,7 @@ from quorate.tree.sessions.once import Handler, once_handler
 from quorate.tree.state import State, Transaction
 from quorate.tree.store.znode import encode_stat
 from quorate.tree.watching import feeds
-from quorate.tree.writes import create, delete, end_session, raise_counter, set_acl, set_data
+from quorate.tree.writes import create, delete, raise_counter, set_acl, set_data
 
 _REPLY_PACK: Final = REPLY_HEADER.pack
 _PATH_REPLY: Final = Struct(">iiqii").pack  # frame length, xid, zxid, error, length of the path
@@ -193,7 +193,7 @@ def apply_close_session(
     state: State, txn: Transaction, _frames: bytes, _at: int, _stop: int, xid: int, with_reply: bool
 ) -> bytes:
     """``nothing -> nothing``; ephemerals go in the same transaction."""
-    end_session(state, txn.watches, txn.zxid, txn.session)
+    parked_calls.end_with_leases(state, txn.watches, txn.zxid, txn.session)
     return _REPLY_PACK(REPLY_SIZE, xid, txn.zxid, 0) if with_reply else NO_REPLY
 
 

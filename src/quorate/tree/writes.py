@@ -42,6 +42,7 @@ from quorate.tree.groups.group import across_shards, is_supervisor
 from quorate.tree.limits.footprint import acl_bytes
 from quorate.tree.limits.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.limits.reserve import ACL_RESERVE
+from quorate.tree.objects import holders
 from quorate.tree.paths import MACHINES, ROOT, is_valid_name, is_valid_path, parent_of
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.sessions.sessions import ADOPTED, EPHEMERALS_MAX, Session
@@ -368,6 +369,8 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
     if isinstance(znode, Znode) and znode.children:
         raise Refused(ErrorCode.NOT_EMPTY)
+    if state.objects:
+        holders.refuse_delete(state, parent_path, path)
     if state.frozen:
         state.renew_freeze(parent_path, txn.zxid)
     remove(state, txn.watches, txn.zxid, path, znode)

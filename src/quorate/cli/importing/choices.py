@@ -291,7 +291,8 @@ def _is_same_state(it: Object, present: Present) -> bool:
     """The numbers that an import raises may be higher now, but not lower."""
     saved, name, own = it.saved, _shipped_class(it), present.saved
     # Other code may mean something else by the same bytes.
-    if saved.calls or (own and (saved.version != own.version or saved.shape not in (0, own.shape))):
+    is_known = it.class_name == name or (own and saved.shape in (0, own.shape))
+    if saved.calls or (own and (saved.version != own.version or not is_known)):
         return False
     if saved.shape and own and not name:
         return saved.base == own.base
@@ -308,4 +309,5 @@ def _content(name: str, state: dict[str, Any]) -> dict[str, Any]:
     fields = {key: it for key, it in state.items() if key not in COUNTERS[name]}
     for job in fields.get("jobs", {}).values() if name == "Queue" else ():
         job["attempts_max"] -= job.pop("attempt")
+        job.pop("epoch", None)
     return fields

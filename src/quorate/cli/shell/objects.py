@@ -23,7 +23,9 @@ from quorate.objects.wire import DESCRIBE, RAISED, RESULT
 
 def _link(shell: Shell, path: str, **options: Any) -> ObjectLink:
     client = shell.client
-    return ObjectLink(client, client._engine, path, client._root, **options)  # noqa: SLF001
+    link = ObjectLink(client, client._engine, path, client._root, **options)  # noqa: SLF001
+    link.has_session_leases = True  # the shell does not know what a class inherits from
+    return link
 
 
 def _class_at(shell: Shell, path: str) -> str:

@@ -26,7 +26,8 @@ from quorate.service.sessions.expiry import SessionExpiry
 from quorate.service.sessions.handshake import Handshakes
 from quorate.service.sessions.tracker import SessionTracker
 from quorate.service.state_machine import TreeStateMachine
-from quorate.tree import requests, tree, writes
+from quorate.tree import writes
+from quorate.tree.objects import parked_calls
 from quorate.tree.sessions.sessions import Owner, Session
 from quorate.tree.state import State
 from quorate.tree.store.snapshot import Capture
@@ -77,9 +78,7 @@ def _drop(state: State, _watches: EventSink, _zxid: int, session: Session) -> No
     del state.sessions[session.session_id]
 
 
-@GROUP.mutant(
-    tree, "end_session", "ZooKeeper §2.2", also=[replacing(requests, "end_session", _drop)]
-)
+@GROUP.mutant(parked_calls, "end_session", "ZooKeeper §2.2")
 def leaves_ephemerals_behind(*arguments: Any) -> None:
     """A session's ephemeral znodes go in the transaction that ends it."""
     _drop(*arguments)

@@ -35,7 +35,11 @@ _POLL_MS: Final = 25
 
 
 class ObjectLink:
-    """Sends encoded calls to one object and returns their final answers."""
+    """Sends encoded calls to one object and returns their final answers.
+
+    Attributes:
+        has_session_leases: a command may create an ephemeral znode, for a permit or a ticket.
+    """
 
     def __init__(
         self,
@@ -51,7 +55,7 @@ class ObjectLink:
         if reads not in ("linearizable", "local"):
             raise UsageError(f'reads is "linearizable" or "local", not {reads!r}')
         engine.due(timeout_ms)  # refuses a wrong value now
-        self.path = path
+        self.path, self.has_session_leases = path, False
         self._client, self._engine, self._root = client, engine, root
         self._wire_path = encode_path(path, root)
         self._is_local, self._timeout_ms = reads == "local", timeout_ms
@@ -77,6 +81,7 @@ class ObjectLink:
             request = calls.command(self._wire_path, self.path, name, asked, token, self._wire_acl)
             request.due_ms, request.callee = due_ms, callee
             request.answer_bytes += self._answer_bytes
+            request.is_ephemeral = self.has_session_leases
             try:
                 answer = engine.call(request)
             except NoNode:  # the session could not create the parents; this raises the reason
@@ -87,7 +92,7 @@ class ObjectLink:
                 raise
             except BaseException:  # withdraw it: if it is parked, it could still run later
                 if request.sendings or not request.is_settled:
-                    engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
+                    self._withdraw(token, asked)
                 raise
             size, decayed = len(answer), self._answer_bytes * 63 // 64
             self._answer_bytes = size if size > decayed else decayed  # noqa: FURB136 - no call
@@ -95,15 +100,28 @@ class ObjectLink:
             if tag == RESULT:
                 return answer
             if tag == PARKED:
-                answer = self._wait_while_parked(token, answer, due_ms)
+                try:
+                    answer = self._wait_while_parked(token, answer, due_ms)
+                except DidNotHappen:
+                    raise
+                except BaseException:
+                    if self.has_session_leases:  # it may have been granted just now
+                        self._withdraw(token, asked)
+                    raise
                 tag = answer[:1]
             if tag == UNSURE:
-                engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
+                self._withdraw(token, asked)
                 raise OutcomeUnknown(
                     f"call {shown_path(self.path)}: the node's copy is under repair"
                 )
             if tag != WITHDRAWN:
                 return answer
+
+    def _withdraw(self, token: int, asked: bytes) -> None:
+        """Take back a call whose caller leaves without its answer."""
+        abandons = self.has_session_leases and asked.startswith(calls.GRANTING)
+        parked = calls.ParkedCall(self.path, token, b"", root=self._root, abandons=abandons)
+        self._engine.detach(parked)
 
     def _wait_while_parked(self, token: int, answer: bytes, due_ms: int | None) -> bytes:
         """Wait for the answer to a command that blocks on the nodes; WITHDRAWN: send it again."""
@@ -187,8 +205,10 @@ class Handle[T]:
     def __init__(self, link: ObjectLink, cls: type[T]) -> None:
         with late_import():  # loads msgspec
             from quorate.objects.interface import interface_of  # noqa: PLC0415
+            from quorate.objects.shipped_leases import has_session_leases  # noqa: PLC0415
 
         self.__link, self.__interface = link, interface_of(cls)
+        link.has_session_leases = has_session_leases(cls)
         for name, method in self.__interface.methods.items():
             setattr(self, name, _stub(link, self.__interface.name.encode(), method))
 
