@@ -106,7 +106,7 @@ PARTS = {
         "rules are explained in [CALM](../learning/calm.md).",
         {
             "Values": "merging.{Lattice Count Flag Max Min Set Bag Map Versioned}",
-            "Classes": "merging.{merge sealed Full Sealed}",
+            "Classes": "merging.{merge sealed Full Sealed Incomplete}",
             "Sharing them": "Replica",
             "Analysis": "merging.calm.{analyse checked}",
             "Rules": "merging.rules.{Program Collection Table() Scratch Output Channel()} "

@@ -36,7 +36,7 @@ def new_replica(
     state.store.guard = partial(_require_process, os.getpid())
     IN_PROCESS.add(state)
     replica = ReplicaCore(state, every_ms, root=root, note=engine.own_note(), acl=acl)
-    replica.epoch, replica.generation = engine.epoch, engine.generation
+    replica.pid, replica.epoch, replica.generation = os.getpid(), engine.epoch, engine.generation
     replica.observers.append(partial(_log, replica))
     return replica
 
@@ -53,6 +53,12 @@ async def flush(replica: ReplicaCore, due_ms: int | None, driver: Driver) -> Non
             f"{replica.parent}: some updates are not durable yet, and are sent for as long as the "
             f"client is open{why}"
         )
+
+
+async def leave(replica: ReplicaCore, due_ms: int, driver: Driver) -> None:
+    """Close a replica, and wait until the value knows of that."""
+    driver.abandon(replica)
+    await driver.until(replica, lambda: replica.is_over, due_ms)
 
 
 def _require_process(pid: int) -> None:

@@ -6,13 +6,14 @@ Programming", 2012). The package knows no node or client; ``Client.merging`` sha
 
 from quorate.merging.classes import merge, sealed
 from quorate.merging.lattices import Bag, Count, Flag, Lattice, Map, Max, Min, Set, Versioned
-from quorate.merging.store import Full, Sealed
+from quorate.merging.store import Full, Incomplete, Sealed
 
 __all__ = [
     "Bag",
     "Count",
     "Flag",
     "Full",
+    "Incomplete",
     "Lattice",
     "Map",
     "Max",

@@ -12,6 +12,7 @@ from quorate.merging.lattices import Flag
 from quorate.merging.names import Conflict
 from quorate.merging.store import Sealed, Store
 from quorate.merging.translation import Translation
+from quorate.objects.declare import DROPS
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.merging_rows import Rows
 
@@ -19,6 +20,8 @@ FORKED: Final = (
     "this merging value belongs to the parent process; ask the replica for its `state` after the "
     "fork, with a blocking client that opens at its first use"
 )
+
+_DROPPED: Final = b"%b%b dropped"
 
 
 class _Inherited(Flag):
@@ -32,7 +35,7 @@ class State[T]:
     """The program uses ``value`` in any thread; one thread calls the methods.
 
     Attributes:
-        fields: the rows that say which lattice each field is.
+        fields: the rows that say which lattice each field is, and which fields the class drops.
         names: translates rows. Lattices spell items as their classes do; callers as the value does.
     """
 
@@ -41,6 +44,8 @@ class State[T]:
         made = {name: shapes[name].make(self.store, json.dumps(name).encode()) for name in shapes}
         self._lattices = {lattice._path: lattice for lattice in made.values()}
         self.fields = {rows.FIELD + name.encode(): str(shapes[name]).encode() for name in shapes}
+        dropped = [name.encode() for name in getattr(cls, DROPS, ())]
+        self.fields |= {_DROPPED % (rows.FIELD, name): b"1" for name in dropped}
         self.value: T = instance_of(_with_fixed_fields(cls), made)  # type: ignore[arg-type]
         self.names, self._conflict = Translation(cls, {}), ""
         self._named: dict[bytes, Any] = {}  # the leaf that shows each stored row with names
@@ -58,7 +63,7 @@ class State[T]:
         return [*own, *self._named]
 
     def require_fields(self, stored: Rows) -> None:
-        """Raise ``InvalidClass`` if a field is stored as another lattice, or with unfit names."""
+        """Raise ``InvalidClass`` if the class would misread these rows."""
         for key, kind in self.fields.items():
             if stored.get(key, kind) != kind:
                 name, found = key[len(rows.FIELD) :].decode(), stored[key].decode(errors="replace")
@@ -66,10 +71,21 @@ class State[T]:
                     f"{self.cls.__name__}.{name} is a {kind.decode()}, but {self.store.path} has "
                     f"it as a {found!r:.80}; give the field another name, or use another path"
                 )
+        self._refuse_rename(stored)
         if self._conflict:
             raise InvalidClass(
                 f"{self.cls.__name__} does not fit {self.store.path}: {self._conflict}; "
                 "undo that edit, give the field another name, or use another path"
+            )
+
+    def _refuse_rename(self, stored: Rows) -> None:
+        """A dropped field is no news to either side, so old and new code may start in any order."""
+        gained, lost = _fields_beyond(self.fields, stored), _fields_beyond(stored, self.fields)
+        if gained and lost:
+            raise InvalidClass(
+                f"{self.cls.__name__} lacks the field {lost[0]} of {self.store.path}, and has the "
+                f"new field {gained[0]}, which would begin empty; keep the stored name, or confirm "
+                f"the removal with @quorate.drops({', '.join(map(json.dumps, lost))})"
             )
 
     def take(self) -> Rows:
@@ -145,6 +161,18 @@ class State[T]:
         for text in texts:
             lattice = lattice._at(lattice._shape.items.decode(text), text)
         return lattice
+
+
+def _fields_beyond(these: Rows, those: Rows) -> list[str]:
+    """The fields of ``these`` that ``those`` do not have, and that neither has dropped."""
+    keys = [key for key in these if key.startswith(rows.FIELD) and key not in those]
+    names = [key.removeprefix(rows.FIELD) for key in keys]
+    return [
+        text
+        for name in names
+        if (text := name.decode(errors="replace")).isidentifier()
+        and not any(_DROPPED % (rows.FIELD, name) in each for each in (these, those))
+    ]
 
 
 def copy_of[T](cls: type[T], path: str, stored: Rows) -> T:

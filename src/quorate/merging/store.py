@@ -20,6 +20,23 @@ class Full(Refused):
     """The value has reached its size limit. The keys that it has can still be updated."""
 
 
+class Incomplete(QuorateError):
+    """The value may lack updates that a replica has accepted. A seal has still taken effect.
+
+    Attributes:
+        path: of the value.
+        state: what ``accept_losses=True`` returns. A copied or pickled error has None.
+    """
+
+    def __init__(self, reason: str, path: str = "", state: Any = None) -> None:
+        super().__init__(reason)
+        self.path, self.state = path, state
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Leave out the state, since lattices cannot be pickled."""
+        return type(self), (str(self), self.path)
+
+
 class _Thread(local):
     flag: Any = RLock()  # for a signal handler that interrupts ``__init__``
 

@@ -13,16 +13,22 @@ A replica sends ``changes`` right behind an ``exchange``. A node can hold back r
 client's buffer is full, which it cannot do with the replies to writes.
 """
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.merging_rows import REPLICA
 
 JOIN: Final = 1
 """Gives the replica its row, unless a field among the lines has another lattice."""
 ADD: Final = 2
 LEAVE: Final = 3
+"""Removes the replica's row, which says that the value has all of its updates."""
 SEAL: Final = 4
 """Marks the value as closing, or as sealed if no replica is open."""
+
+CHECKS_LOSSES: Final = 1
+"""The number of a seal's delta if its client looks for losses in the sealed value."""
 
 LABEL: Final = "__replica__"
 """An open replica has an ephemeral child with its id before this label."""
@@ -49,6 +55,12 @@ class Answer(NamedTuple):
     version: int
     lines: bytes
     deltas: list[Delta]
+
+
+def rows_of_children(names: Iterable[bytes]) -> dict[bytes, None]:
+    """The keys of the replicas that have their znodes among these children of a value."""
+    prefixes = [name.rpartition(LABEL.encode())[0] for name in names]
+    return {REPLICA + prefix[-16:]: None for prefix in prefixes if prefix}
 
 
 def encode_delta(delta: Delta) -> bytes:

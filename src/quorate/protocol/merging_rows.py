@@ -10,6 +10,7 @@ word says how two values merge, so a node needs no class:
                                                  one for each writer, with tabs between
     field requests               Map[Count]
     replica 9f..                 17 1798761600   its last delta, and its log time in seconds
+    replica ffffffffffffffff     0 1798761600    stands for lost updates, and never leaves
     is closing                   1               also sealed, full
 
 A delta has such lines too. In a list of changes, an empty value removes the row.
@@ -30,6 +31,9 @@ SUM: Final = b"sum "
 VERSIONS: Final = b"versions "
 FIELD: Final = b"field "
 REPLICA: Final = b"replica "
+LOST_ID: Final = b"f" * 16
+LOST: Final = REPLICA + LOST_ID
+"""The row of a replica that never has a znode. It outlasts the rows of those that lost updates."""
 CLOSING: Final = b"is closing"
 SEALED: Final = b"is sealed"
 FULL: Final = b"is full"

@@ -77,7 +77,9 @@ async def test_a_deleted_value_begins_again(site, ann, caplog):
         await ann.delete(PATH, recursive=True)
         await site.until(lambda: "has gone back" in caplog.text)
         usage.state.total.add()
-        assert await usage.settled() == usage.state
+        with pytest.raises(merging.Incomplete, match="deleted") as raised:
+            await usage.settled()
+        assert raised.value.state == usage.state
         assert (usage.state.total.so_far(), len(usage.state.visitors)) == (1, 0)
 
 
@@ -96,7 +98,7 @@ async def test_a_flush_after_a_reset_has_stored_its_updates(site, ann):
             await usage.flush()
         usage.take_unsaved()
         usage.state.total.add(5)
-        assert (await usage.settled()).total.so_far() == 5
+        assert (await usage.settled(accept_losses=True)).total.so_far() == 5
         await ann.set_acl(PATH, quorate.OPEN_ACL)
 
 

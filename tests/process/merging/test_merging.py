@@ -138,7 +138,7 @@ def test_a_forked_child_has_its_own_replica_and_both_flush_at_exit(server, clien
     """The parent's updates count once, and its lattices refuse the child's."""
     command = [sys.executable, "-c", FORKING, server.hosts, path]
     subprocess.run(command, env=environment(), timeout=PATIENCE, check=True)
-    assert total_at(client, path) == 11
+    assert client.merging(path, Usage).seal(**WAIT).total.so_far() == 11
 
 
 IMPORTING = (
@@ -184,10 +184,21 @@ with concurrent.futures.ProcessPoolExecutor(2, multiprocessing.get_context("fork
 
 
 def test_the_workers_of_a_pool_flush_when_they_end(server, client, path):
-    """They run no ``atexit``."""
+    """They run no ``atexit``, and still close their replicas."""
     command = [sys.executable, "-c", POOLED, server.hosts, path]
     subprocess.run(command, env=environment(), timeout=PATIENCE, check=True)
-    assert total_at(client, path) == 100
+    assert client.merging(path, Usage).seal(**WAIT).total.so_far() == 100
+
+
+def test_a_process_that_a_signal_ends_makes_the_seal_incomplete(server, client, path):
+    """SIGTERM runs no exit handler, so only a real process shows it."""
+    program = (
+        FORKING.partition("inherited")[0] + "usage.state.total.add(); os.kill(os.getpid(), 15)"
+    )
+    command = [sys.executable, "-c", program, server.hosts, path]
+    assert subprocess.run(command, env=environment(), timeout=PATIENCE, check=False).returncode
+    with pytest.raises(merging.Incomplete, match="without closing"):
+        client.merging(path, Usage).seal(**WAIT)
 
 
 def test_the_first_use_knows_the_committed_state(server, client, other, path):

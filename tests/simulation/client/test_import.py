@@ -212,7 +212,7 @@ async def test_each_group_is_asked_about_its_own_paths(cluster, client):
 
 @in_virtual_time()
 async def test_a_copied_merging_value_goes_on(cluster, client):
-    """Every lattice does, and no replica of the source holds up the seal."""
+    """Every lattice does, and a replica that is open at the source counts as lost."""
     async with client.merging("/old/a", Every) as old:
         old.state.total.add(3)
         old.state.visitors.add("ada")
@@ -227,7 +227,9 @@ async def test_a_copied_merging_value_goes_on(cluster, client):
             assert new.state == await old.settled()
             new.state.total.add()
             new.state.carts["ada"].write(["milk"])
-            final = await new.seal()
+            with pytest.raises(merging.Incomplete) as raised:
+                await new.seal()
+            final = raised.value.state
     assert (final.total.so_far(), final.carts["ada"].siblings()) == (4, [["milk"]])
 
 
@@ -248,7 +250,8 @@ async def test_a_copy_keeps_a_seal_and_can_finish_one(cluster, client, other):
             with pytest.raises(merging.Sealed):
                 async with client.merging(f"/new/{name}", Usage) as copy:
                     copy.state.total.add()
-            assert (await client.merging(f"/new/{name}", Usage).seal()).total.so_far() == 2
+            final = await client.merging(f"/new/{name}", Usage).seal(accept_losses=name != "sealed")
+            assert final.total.so_far() == 2
     await sealing
 
 

@@ -72,7 +72,8 @@ async def test_updates_that_miss_the_seal_are_returned(cluster, client, other):
             with pytest.raises(quorate.TimedOutMeanwhile, match="seal"):
                 await client.merging(PATH, Usage).seal(timeout_ms=300)
             await cluster.expire(other)
-            assert (await client.merging(PATH, Usage).seal()).total.so_far() == 0
+            final = await client.merging(PATH, Usage).seal(accept_losses=True)
+            assert final.total.so_far() == 0
         for _ in range(2):
             with pytest.raises(merging.Sealed, match="take_unsaved"):
                 await late.flush()
@@ -99,7 +100,9 @@ async def test_a_full_value_returns_what_did_not_fit_and_goes_on_counting(client
         with pytest.raises(merging.Full):
             two.state.visitors.add("new")
         two.state.total.add()
-        saved = await two.settled()
+        with pytest.raises(merging.Incomplete, match="full") as raised:
+            await two.settled()
+        saved = raised.value.state
     assert sorted([*saved.visitors, *unsaved.visitors]) == names
     assert saved.total.so_far() == 3
 

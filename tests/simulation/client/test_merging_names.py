@@ -54,7 +54,7 @@ async def test_updates_of_an_outage_follow_the_table_found_later(cluster, ann, b
         (await replica.ready()).it.add(kind.A, 2)
         await asyncio.sleep(1)
     await until(lambda: counts(replica.state) == {"A": 7})
-    assert counts(await replica.settled()) == {"A": 7}
+    assert counts(await replica.settled(accept_losses=has_joined)) == {"A": 7}
 
 
 @in_virtual_time()
@@ -65,7 +65,7 @@ async def test_unsaved_updates_keep_their_members(cluster, ann, bob):
     async with bob.merging("/sales", cls) as late:
         with cluster.cut(bob):
             late.state.it.add(kind.A, 3)
-            await ann.merging("/sales", cls).seal()
+            await ann.merging("/sales", cls).seal(accept_losses=True)
         with pytest.raises(merging.Sealed):
             await late.flush()
         assert counts(late.take_unsaved()) == {"A": 3}
@@ -89,4 +89,5 @@ async def test_an_earlier_value_without_room_for_a_table_goes_on(client):
     stored = {b"field it": b"Bag", rows.FULL: b"1", b'set ["%b"]' % (b"x" * 10**6): b"1"}
     await client.create("/sales", rows.HEAD + rows.encode(stored | {b'sum ["it",2]': b"4"}))
     await add(client, "A B", "B")
-    assert counts(await client.merging("/sales", release("A B")[1]).seal()) == {"B": 5}
+    final = await client.merging("/sales", release("A B")[1]).seal(accept_losses=True)
+    assert counts(final) == {"B": 5}

@@ -41,7 +41,7 @@ async def test_lost_updates_are_reported_until_they_are_taken(cluster, was_enter
                 await usage.flush()
     async with client:
         assert usage.take_unsaved().total.so_far() in (100, 101)
-        assert (await usage.settled()).total.so_far() in (2_000, 2_001)
+        assert (await usage.settled(accept_losses=True)).total.so_far() in (2_000, 2_001)
 
 
 @pytest.mark.parametrize("is_same", [False, True])
@@ -102,7 +102,7 @@ async def test_a_value_that_was_sealed_after_a_loss_can_be_read(cluster, bob):
     client = cluster.connect()
     usage = client.merging(PATH, Usage)
     await lose_updates(cluster, client, usage, is_entered=False)
-    await bob.merging(PATH, Usage).seal(timeout_ms=60_000)
+    await bob.merging(PATH, Usage).seal(accept_losses=True, timeout_ms=60_000)
     async with client:
         state = await usage.ready()
         await asyncio.sleep(1)

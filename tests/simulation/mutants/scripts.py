@@ -227,6 +227,10 @@ SCRIPTS = {
         "workload merging; duration 6s; 1 1s update 1; 1 1.5s cut for=3s; 1 1.6s update 2; "
         "1 1.7s update 3; 2 2s seal"
     ),
+    "seals-over-a-lost-replica": (
+        "workload merging; duration 6s; 1 1s update 1; 1 1.5s cut for=3s; 1 1.6s update 2; "
+        "1 1.7s kill for=9s; 2 2s seal"
+    ),
     "forgets-relayed-deltas-with-a-quorum": (
         "workload merging; nodes 3; duration 8s; 1 0s reach 1; 2 0s reach 1; 1 1.5s split 1; "
         "1 5s update 1; 1 5.5s update 2; 1 6s crash for=9s; 2 6.1s split 0; 2 7s update 1"

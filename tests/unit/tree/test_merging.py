@@ -13,13 +13,24 @@ from quorate.merging.state import State
 from quorate.protocol import merging_rows as rows
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
-from quorate.protocol.merging import ADD, JOIN, Delta, encode_delta, encode_deltas, parse_answer
+from quorate.protocol.merging import (
+    ADD,
+    CHECKS_LOSSES,
+    JOIN,
+    LEAVE,
+    SEAL,
+    Delta,
+    encode_delta,
+    encode_deltas,
+    parse_answer,
+)
 from quorate.protocol.zookeeper import ErrorCode, OpCode, Permission
 from quorate.service import relay
 from quorate.tree.merging import exchanges
 from quorate.tree.refused import Refused
 from quorate.tree.tree import Tree
 from support.group_trees import Caller
+from support.mutants import catches
 
 PATH = encode_buffer(b"/v")
 ONE = b'sum ["n"]\t1\n'
@@ -69,6 +80,29 @@ def test_dead_replicas_are_forgotten_and_their_deltas_void(caller, monkeypatch):
     caller.do(exchange(JOIN, 99))
     caller.do(exchange(ADD, 29, 1, ONE), exchange(ADD, 0, 1, ONE))
     assert (len(stored(caller)), stored(caller)[b'sum ["n"]']) == (3, b"30")
+
+
+@pytest.mark.parametrize("level", [3, 4])
+def test_a_replica_can_leave_a_sealed_value_from_level_4(caller, level):
+    """No delta and no other replica gets in, and earlier logs replay as they did."""
+    caller.tree.begin_batch(0, level)
+    caller.do(exchange(SEAL, 0, CHECKS_LOSSES), exchange(ADD, 0, 1, ONE), exchange(JOIN, 1))
+    caller.do(exchange(LEAVE, 0), exchange(JOIN, int(rows.LOST_ID, 16)))
+    replica = rows.LOST if level == 4 else rows.REPLICA + b"0" * 16
+    assert list(stored(caller)) == [rows.CLOSING, rows.SEALED, replica]
+
+
+@catches("seals-for-a-client-that-misses-losses")
+def test_a_client_that_looks_for_no_losses_gets_no_incomplete_seal():
+    """A client of 0.3.0 is put off once, in case the replica is about to leave."""
+    caller = Caller(Tree())
+    caller.tree.begin_batch(0, 4)
+    caller.do(wire.create(b"/v", b""), exchange(JOIN, 0))
+    assert caller.send(exchange(SEAL, 0)).body == b"\0"
+    assert caller.send(exchange(SEAL, 0)).error == ErrorCode.BAD_ARGUMENTS
+    assert caller.send(exchange(SEAL, 0, CHECKS_LOSSES)).body == b"\1"
+    caller.do(exchange(LEAVE, 0))
+    assert caller.send(exchange(SEAL, 0)).body == b"\1"
 
 
 def replica_data_of(caller):

@@ -1,6 +1,8 @@
 """Sends the pending updates of blocking clients' merging values when the process exits.
 
 The workers of multiprocessing and Celery end without ``atexit``, but each has a hook of its own.
+There the replicas also close, or their values would record a loss. In other processes the client
+closes them later, after the handlers of ``atexit`` that may still make updates.
 """
 
 import atexit
@@ -9,12 +11,13 @@ import sys
 import weakref
 from collections.abc import Callable
 from functools import cache, partial
+from itertools import product
 from typing import Any, Final
 
 from quorate.client.clock import now_ms
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.log import work_logger
-from quorate.client.replica_host import flush
+from quorate.client.replica_host import flush, leave
 from quorate.errors import QuorateError
 
 FLUSH_TIMEOUT_MS: Final = 5_000
@@ -30,20 +33,27 @@ def _replicas_of(pid: int) -> weakref.WeakKeyDictionary[ReplicaCore, Any]:
     """The replicas to flush when process ``pid`` exits. The first call installs the exit hooks."""
     replicas: weakref.WeakKeyDictionary[ReplicaCore, Any] = weakref.WeakKeyDictionary()
 
-    def flush_all(**_: object) -> None:
+    def finish_all(*steps: Callable[..., Any]) -> None:
         due_ms = now_ms() + FLUSH_TIMEOUT_MS
-        for replica, weak_method in list(replicas.items()) if os.getpid() == pid else ():
-            if not replica.is_over and (with_driver := weak_method()):
+        for step, (replica, weak_method) in product(steps, list(replicas.items())):
+            if os.getpid() == pid and not replica.is_over and (with_driver := weak_method()):
                 try:
-                    with_driver(partial(flush, replica, due_ms))
+                    with_driver(partial(step, replica, due_ms))
                 except QuorateError as error:
                     work_logger.warning("the process ends: %s", error)
 
-    atexit.register(flush_all)
+    def close_all(**_: object) -> None:
+        finish_all(flush, leave)
+
+    def close_in_worker() -> None:
+        if sys.modules["multiprocessing"].parent_process() is not None:
+            close_all()
+
+    atexit.register(finish_all, flush)
     if util := sys.modules.get("multiprocessing.util"):
         register = partial(util.Finalize, None, exitpriority=0)
-        register(flush_all)
-        util.register_after_fork(flush_all, register)  # a new worker clears earlier finalizers
+        register(close_in_worker)
+        util.register_after_fork(close_in_worker, register)  # a new worker clears its finalizers
     if signals := sys.modules.get("celery.signals"):
-        signals.worker_process_shutdown.connect(flush_all, weak=False)
+        signals.worker_process_shutdown.connect(close_all, weak=False)
     return replicas

@@ -5,10 +5,12 @@ from typing import Any
 from quorate.client.core.merging.replica import ReplicaCore
 from quorate.client.core.merging.replica_data import ReplicaData
 from quorate.client.core.merging.replicas import Replicas
+from quorate.client.recipes import merging as handles
 from quorate.lab.mutants.mutant import Group, replacing
 from quorate.merging.lattices import Max
+from quorate.merging.state import State
 from quorate.protocol import merging_rows
-from quorate.protocol.merging import Answer
+from quorate.protocol.merging import LEAVE, Answer, Delta
 from quorate.tree.merging import exchanges
 
 GROUP = Group("merging", workload="merging", faults=("none",))
@@ -82,3 +84,57 @@ def seals_without_waiting(_state: Any, _path: bytes) -> dict[bytes, None]:
 @GROUP.mutant(ReplicaData, "give_up", _SOURCE)
 def drops_updates_in_silence(_self: ReplicaData, _lost: Any) -> None:
     """A replica reports the updates that it gives up."""
+
+
+@GROUP.mutant(handles, "_why_incomplete", _SOURCE)
+def seals_over_a_lost_replica(*_given: Any, **_named: Any) -> str:
+    """A seal raises if a replica has ended without closing."""
+    return ""
+
+
+@GROUP.mutant(handles.Replica, "_absent", _SOURCE)
+async def settles_without_absent_replicas(*_given: Any) -> set[bytes]:
+    """A settled value raises if a replica has its row and no znode."""
+    return set()
+
+
+@GROUP.mutant(ReplicaCore, "_farewell", _SOURCE)
+def leaves_after_a_loss(self: ReplicaCore) -> Any:
+    """A replica removes its row only if it has lost no update."""
+    return self.exchange(LEAVE, Delta(self.data.replica))
+
+
+@GROUP.mutant(ReplicaCore, "_settle_account", _SOURCE)
+def keeps_its_row_after_the_seal(_self: ReplicaCore) -> Any:
+    """A replica that has missed the seal tells the value whether it has lost updates."""
+    return iter(())
+
+
+@GROUP.mutant(ReplicaCore, "_leave", _SOURCE)
+def drops_its_znode_before_its_row(original: Any, self: ReplicaCore) -> Any:
+    """A replica that closes never has its row without its znode."""
+    yield from self._drop_znode()
+    yield from original(self)
+
+
+@GROUP.mutant(ReplicaData, "learn", _SOURCE)
+def goes_back_in_silence(original: Any, self: ReplicaData, answer: Answer, **named: bool) -> Any:
+    """A replica that sees the value go back records a loss in it."""
+    is_replaced, self.has_lost = original(self, answer, **named), False
+    return is_replaced
+
+
+@GROUP.mutant(exchanges, "_note_loss", _SOURCE)
+def forgets_a_replica_without_a_trace(*_given: Any) -> None:
+    """A node that forgets a replica records a loss."""
+
+
+@GROUP.mutant(exchanges, "_would_miss_losses", _SOURCE)
+def seals_for_a_client_that_misses_losses(*_given: Any) -> bool:
+    """A node confirms an incomplete seal only to a client that looks for losses."""
+    return False
+
+
+@GROUP.mutant(State, "_refuse_rename", _SOURCE)
+def reads_a_renamed_field_as_empty(*_given: Any) -> None:
+    """A class that both loses and gains a field needs ``drops``."""

@@ -6,7 +6,8 @@ snapshots and moves need to know nothing of it.
 Invariants:
     * a delta is applied only if its replica has a row with a lower number
     * a value is sealed only when no replica has both its row and its ephemeral znode
-    * a sealed value never changes, and a full one gets no new key
+    * the lattices of a sealed value never change, and a full one gets no new key
+    * a replica's row goes only when that replica leaves, or in exchange for the row ``LOST``
 """
 
 from typing import Final
@@ -14,9 +15,19 @@ from typing import Final
 from quorate.errors import RemoteProtocolError
 from quorate.protocol import merging_rows as rows
 from quorate.protocol.jute import LONG, Reader, encode_buffer
-from quorate.protocol.merging import ADD, JOIN, LABEL, LEAVE, SEAL, Delta, read_delta
+from quorate.protocol.merging import (
+    ADD,
+    CHECKS_LOSSES,
+    JOIN,
+    LEAVE,
+    SEAL,
+    Delta,
+    read_delta,
+    rows_of_children,
+)
 from quorate.protocol.merging_rows import Document, Rows
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
+from quorate.replication.levels import LEVEL_WITH_LOST_REPLICAS
 from quorate.replication.old_levels import LEVEL_WITH_MERGING
 from quorate.tree.access.acl import READ, WRITE
 from quorate.tree.paths import SYSTEM
@@ -75,7 +86,14 @@ def apply_exchange(
         znode = find(state, txn.session, path)
         require(znode.acl, WRITE, txn.session)
         step, document, before = reader.int32(), Document(znode.data or b""), znode.mzxid
-        _take_step(state, path, document, step, read_delta(reader), state.time_ms // 1_000)
+        delta, was_sealed = read_delta(reader), bool(document.get(rows.SEALED))
+        if not was_sealed or _settles_account(state, step, delta):
+            _take_step(state, path, document, step, delta, state.time_ms // 1_000)
+        is_sealed = bool(document.get(rows.SEALED))
+        if is_sealed and step == SEAL and _would_miss_losses(state, document, delta):
+            if was_sealed:
+                raise Refused(ErrorCode.BAD_ARGUMENTS)
+            is_sealed = False  # the client asks again, and by then a late replica may have left
         data = document.data() if document.changes else b""
     except RemoteProtocolError:
         raise Refused(ErrorCode.NOT_MERGING) from None
@@ -84,7 +102,6 @@ def apply_exchange(
         state.recent_changes.note(path, before, txn.zxid, document.changes)
     else:
         txn.zxid = state.zxid
-    is_sealed = bool(document.get(rows.SEALED))
     return encode_reply(xid, txn.zxid, 0, bytes((is_sealed,))) if with_reply else b""
 
 
@@ -102,11 +119,22 @@ def growth_bytes(state: State, reader: Reader) -> int:
     return document.size_bytes - size_bytes
 
 
+def _settles_account(state: State, step: int, delta: Delta) -> bool:
+    """Whether a replica that has missed the seal says that it has lost nothing, or something."""
+    is_loss = step == JOIN and delta.replica == rows.LOST_ID and not delta.lines
+    return state.level >= LEVEL_WITH_LOST_REPLICAS and (step == LEAVE or is_loss)
+
+
+def _would_miss_losses(state: State, document: Document, delta: Delta) -> bool:
+    """Whether the caller of this seal would take a value that may lack updates for exact."""
+    if state.level < LEVEL_WITH_LOST_REPLICAS or delta.number == CHECKS_LOSSES:
+        return False
+    return bool(document.replicas() or document.get(rows.FULL))
+
+
 def _take_step(
     state: State, path: bytes, document: Document, step: int, delta: Delta, now_seconds: int
 ) -> None:
-    if document.get(rows.SEALED):
-        return
     if step == SEAL:
         document.put(rows.CLOSING, b"1")
         if not any(document.get(key) for key in _with_session(state, path)):
@@ -117,7 +145,8 @@ def _take_step(
     )
     known = document.get(key)
     if step == JOIN and not known and _declare(document, rows.parse(delta.lines)):
-        _forget_absent(document, _with_session(state, path), now_seconds)
+        if not document.get(rows.SEALED):
+            _forget_absent(state, document, _with_session(state, path), now_seconds)
         document.put(key, record)
         if document.size_bytes > SIZE_BYTES_MAX and any(map(_is_field, document.changes)):
             raise Refused(ErrorCode.QUOTA_EXCEEDED)
@@ -135,8 +164,7 @@ def is_new(record: bytes, delta: Delta) -> bool:
 
 def _with_session(state: State, path: bytes) -> dict[bytes, None]:
     """The keys of the replicas that have their znodes."""
-    names = [child.rpartition(LABEL.encode())[0] for child in state.children_of(path)]
-    return {rows.REPLICA + name[-16:]: None for name in names if name}
+    return rows_of_children(state.children_of(path))
 
 
 def _is_field(key: bytes) -> bool:
@@ -151,12 +179,20 @@ def _declare(document: Document, fields: Rows) -> bool:
     return True
 
 
-def _forget_absent(document: Document, present: dict[bytes, None], now_seconds: int) -> None:
+def _forget_absent(
+    state: State, document: Document, present: dict[bytes, None], now_seconds: int
+) -> None:
     records = [each for each in document.replicas().items() if each[0] not in present]
     absent = sorted([(now_seconds - int(record.split()[1]), key) for key, record in records])
     for position, (silence_seconds, key) in enumerate(absent):
         if position >= ABSENT_MAX or silence_seconds > SILENCE_SECONDS_MAX:
             document.put(key, b"")
+            if state.level >= LEVEL_WITH_LOST_REPLICAS:
+                _note_loss(document, now_seconds)
+
+
+def _note_loss(document: Document, now_seconds: int) -> None:
+    document.put(rows.LOST, b"0 %d" % now_seconds)
 
 
 def _add(document: Document, delta: Rows) -> None:

@@ -263,7 +263,7 @@ async def audit():
         for subject, path in counters.items():
             with journal.attempt("read", subject, (), ()) as facts:
                 facts["count"], facts["before"] = counter((await client.get(path)).data)
-        usage = await client.merging("/usage/today", Usage).settled()
+        usage = await client.merging("/usage/today", Usage).settled(accept_losses=True)
         for key, count in usage.requests.so_far().items():
             report("settled", "merging", call=key, count=count)
         chores = Chores(client, cache)

@@ -7,6 +7,7 @@ Invariants:
     * one delta at a time is on its way, so that none overtakes a refused one
     * it gives up its znode, which lets a seal go on, only when it refuses updates and has no delta
     * every update is committed, or ``loss`` says so
+    * it removes its row only if it has lost no update, so a row without a znode stands for a loss
 """
 
 from collections import deque
@@ -14,6 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from quorate.client.core import requests
 from quorate.client.core.merging.replica_data import DELTA_BYTES, ReplicaData
 from quorate.client.core.recipes.participant import (
     PARENT,
@@ -50,13 +52,13 @@ class ReplicaCore(Participant):
         refusal: why its latest request was refused; it tries again.
         remarks: warnings that the client has yet to log.
         has_waited: a caller has already waited for the replica to join, so later ones do not.
-        epoch, generation: those of the client's engine when it made the replica.
+        pid, epoch, generation: those of the client's engine when it made the replica.
         has_earlier_loss: it has taken over what an earlier replica has lost.
     """
 
     outlives_sessions = True
     has_waited = has_earlier_loss = False
-    epoch = generation = 0
+    pid = epoch = generation = 0
 
     def __init__(
         self,
@@ -117,6 +119,13 @@ class ReplicaCore(Participant):
             )
         return kind(f"{path} lacks some updates: {why}; take_unsaved() returns them", path)
 
+    def untold_loss(self, pid: int, epoch: int) -> QuorateError | None:
+        """Return ``loss`` to the process that made the replica, unless a caller has had it."""
+        if self.data.is_loss_told or (pid, epoch) != (self.pid, self.epoch):
+            return None
+        self.data.is_loss_told = True
+        return self.loss()
+
     def take_over_loss(self, earlier: ReplicaCore) -> None:
         """Report what an ended replica has lost, as if this one had. The caller has its lock."""
         if earlier.loss() is None:
@@ -126,6 +135,7 @@ class ReplicaCore(Participant):
             for key, row in old.unsaved.items():
                 data.unsaved[key] = rows.join(key, data.unsaved.get(key, b""), row)
             data.is_in_doubt |= old.is_in_doubt
+            data.has_lost, data.is_loss_told = True, old.is_loss_told
         self._why_lost = "the client has closed before they were saved"
         old.unsaved, old.is_in_doubt, self.has_earlier_loss = {}, False, True
 
@@ -142,8 +152,9 @@ class ReplicaCore(Participant):
     def is_at_work(self) -> bool:
         """Whether closing the client must wait for this replica to send updates or to leave."""
         has_updates = bool(self.data.pending or self.data.state.store.updated)
-        is_reachable = has_updates or self.core.state is Connection.CONNECTED
-        return is_reachable and not self.is_over
+        has_row = bool(self.data.joined) and not self._has_left  # which would stand for a loss
+        is_connected = self.core.state is Connection.CONNECTED
+        return (has_updates or has_row or is_connected) and not self.is_over
 
     @property
     def is_over(self) -> bool:
@@ -209,8 +220,27 @@ class ReplicaCore(Participant):
                     self._on_refusal(error)
                 yield self.core.now_ms + RETRY_MS
         self._finish(self.error or ClientClosed(f"the replica of {self.parent} is closed"))
+        yield from self._settle_account()
         yield from self._clean_up()
         self._set_stage(Stage.OUT)
+
+    def _settle_account(self) -> Steps[None]:
+        """After a seal or a refusal, tell the value whether this replica has lost updates."""
+        data = self.data
+        is_listed = rows.REPLICA + data.replica in data.committed
+        while not self._has_left and data.version and (is_listed or data.has_lost):
+            (answer,) = yield [self._farewell()]
+            if not isinstance(answer, TRANSIENT):
+                return
+            yield self.core.now_ms + RETRY_MS
+
+    def _farewell(self) -> Request[bool]:
+        if self.data.has_lost:
+            return self._loss_report()
+        return self.exchange(wire.LEAVE, Delta(self.data.replica))
+
+    def _loss_report(self) -> Request[bool]:
+        return self.exchange(wire.JOIN, Delta(rows.LOST_ID))
 
     def _on_refusal(self, error: QuorateError) -> None:
         if isinstance(error, Unsupported):
@@ -238,11 +268,7 @@ class ReplicaCore(Participant):
             self.was_granted = True
             self._finish(sealed_error(self.parent))
         elif is_stopped and not data.pending and not self._has_left:
-            yield from self._drop_znode()  # first, so that a sealed value can be deleted at once
-            (answer,) = yield [self.exchange(wire.LEAVE, Delta(data.replica))]
-            if not isinstance(answer, NoNode):
-                value_of(answer)
-            self._has_left = self.was_granted = True
+            yield from self._leave()
         elif self._has_left and self.wants_out:
             self._set_stage(Stage.LEAVING)
         elif not self._has_left and not (self._has_znode and self._is_synced):
@@ -251,6 +277,8 @@ class ReplicaCore(Participant):
             if self._is_due:
                 self._flush_number = data.number
             yield from self._send()
+        elif may_write and data.has_lost and not (self._has_left or rows.LOST in data.committed):
+            yield from self._report_loss()
         elif self._is_due and self._has_watch_fired:
             yield from self._ask()
         else:
@@ -266,6 +294,27 @@ class ReplicaCore(Participant):
             yield self.core.now_ms
             self.data.refresh()
             self._notify()
+
+    def _leave(self) -> Steps[None]:
+        """Give up the row before the znode, or a seal between the two would find a loss.
+
+        Both requests go out together, so that a sealed value can be deleted at once.
+        """
+        self._unwatch(keep=())
+        is_named = self._name and self._has_znode
+        deletes = [requests.delete(*self._at(self._name), None)] if is_named else []
+        answer, *deleted = yield [self._farewell(), *deletes]
+        if deleted and not isinstance(deleted[0], TRANSIENT):
+            self._prefix = self._name = ""
+        if not isinstance(answer, NoNode):
+            value_of(answer)
+        yield from self._drop_znode()
+        self._has_left = self.was_granted = True
+
+    def _report_loss(self) -> Steps[None]:
+        yield from self._ask(self._loss_report())
+        if rows.LOST not in self.data.committed:
+            self._retry_ms = max(self._retry_ms, self.core.now_ms + RETRY_MS)
 
     def _send(self) -> Steps[None]:
         data, delta = self.data, self.data.pending[0]
@@ -304,10 +353,8 @@ class ReplicaCore(Participant):
             raise Unsupported(_UNSUPPORTED)
         if data.joined:
             yield from self._ask(self.exchange(wire.ADD, Delta(data.replica)))
-        elif data.state.names.rows:
-            yield from self._declare_with_names()
         else:
-            yield from self._declare(data.state.fields)
+            yield from self._declare_class()
         data.state.require_fields(data.committed)
         data.delta_bytes = min(DELTA_BYTES, self.scheduler.request_bytes_max // 4)
         yield from self._catch_up()
@@ -319,8 +366,11 @@ class ReplicaCore(Participant):
         delta = Delta(self.data.replica, lines=rows.encode(fields))
         yield from self._ask(self.exchange(wire.JOIN, delta))
 
-    def _declare_with_names(self) -> Steps[None]:
-        """Extend the stored table. If another replica takes a code first, this one stays out."""
+    def _declare_class(self) -> Steps[None]:
+        """Add the class's fields and names, unless they do not fit the stored ones.
+
+        If another replica takes a code first, this one stays out.
+        """
         data, state = self.data, self.data.state
         yield from self._ask()
         state.require_fields(data.committed)

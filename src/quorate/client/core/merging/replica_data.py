@@ -45,6 +45,8 @@ class ReplicaData:
         number: the sequence number of this replica's latest delta.
         unsaved: local updates that will never be committed, as the class spells them.
         is_in_doubt: some updates were dropped without knowing whether they were committed.
+        has_lost: the value may lack updates that this replica has shown. It is never reset.
+        is_loss_told: a caller has got an error for all that is unsaved or in doubt.
         stale_keys: the keys at which ``state`` is out of date, and whether each may shrink.
         delta_bytes: as ``DELTA_BYTES``; small until the node's limit for requests is known.
         revision: rises whenever the state may have changed.
@@ -57,7 +59,7 @@ class ReplicaData:
         self.pending: list[Pending] = []
         self.relayed: dict[tuple[bytes, int], tuple[Delta, Rows]] = {}
         self.unsaved: Rows = {}
-        self.is_in_doubt = False
+        self.is_in_doubt = self.has_lost = self.is_loss_told = False
         self.stale_keys: dict[bytes, bool] = {}
         self.delta_bytes = DELTA_BYTES // 16
         self._latest: dict[bytes, Pending] = {}  # the last delta with each key
@@ -131,6 +133,7 @@ class ReplicaData:
                 del self.relayed[name]
                 changes |= more
         if is_replaced:
+            self.has_lost = True
             changes |= dict.fromkeys(self.state.shown_keys(), b"")
         for key in changes:
             if not key.startswith(rows.BOOKKEEPING):
@@ -237,7 +240,8 @@ class ReplicaData:
         for delta in list(deltas):
             self._remove(delta)
             if delta.is_sent and not (is_final or delta.is_refused):
-                self.is_in_doubt = True
+                self.is_in_doubt = self.has_lost = True
+                self.is_loss_told = False
             else:
                 self.give_up(delta.rows)
 
@@ -260,5 +264,6 @@ class ReplicaData:
             final = self.committed.get(key, b"") if rows.SEALED in self.committed else b""
             if rows.join(key, final, value) != final:
                 own, row = self.state.names.read(key, value)
+                self.has_lost, self.is_loss_told = True, False
                 with self.state.store.lock:
                     self.unsaved[own] = rows.join(own, self.unsaved.get(own, b""), row)

@@ -36,9 +36,9 @@ from quorate.client.values import State as Connection
 from quorate.errors import RemoteProtocolError, UsageError
 from quorate.merging.classes import shapes_of
 from quorate.merging.state import State, copy_of
-from quorate.merging.store import THREAD
+from quorate.merging.store import THREAD, Incomplete
 from quorate.protocol import merging_rows as rows
-from quorate.protocol.merging import SEAL, Delta
+from quorate.protocol.merging import CHECKS_LOSSES, SEAL, Delta, rows_of_children
 from quorate.protocol.zookeeper import ErrorCode
 
 if TYPE_CHECKING:
@@ -51,6 +51,9 @@ ANSWER_MS: Final = 2_000
 """How long opening a replica waits for the stored state before it returns without that state."""
 
 SEAL_POLL_MS: Final = 100
+
+LATE_MS: Final = 1_000
+"""How long a seal waits for a replica without a znode to say that it has lost nothing."""
 
 ENDED_MAX: Final = 4
 """How many ended (such as sealed) replicas a client keeps, so that it need not read them again."""
@@ -257,6 +260,7 @@ class Replica[T]:
             with self._former_share() as shared:
                 loss = shared.loss() if shared else None
         if loss is not None:
+            core.data.is_loss_told = True
             raise loss
 
     @contextmanager
@@ -291,22 +295,53 @@ class Replica[T]:
         name = self._engine.random.randbytes(8).hex()  # so it merges as another value
         return copy_of(self._cls, name, unsaved)
 
-    def settled(self, *, timeout_ms: Duration | None = None) -> T:
+    def settled(self, *, accept_losses: bool = False, timeout_ms: Duration | None = None) -> T:
         """Flush; return a copy of the value with every update flushed anywhere before this call.
 
         It begins no replica, and needs only the permission to read.
+
+        Raises:
+            Incomplete: a replica has lost updates, or has not closed and has no session.
+                With ``accept_losses``, it returns the value all the same.
         """
         due_ms = self._engine.due(timeout_ms)
         self.flush(timeout_ms=timeout_ms)
         self._client.sync(self.path, timeout_ms=self._engine.left(due_ms))
-        return self._copy_of(self._read(due_ms))
+        stored, core = self._read(due_ms), self._existing_core()
+        if accept_losses:
+            return self._copy_of(stored)
+        has_lost = core is not None and core.data.has_lost and not core.is_over
+        return self._complete(stored, self._absent(stored, due_ms), has_lost=has_lost)
 
-    def seal(self, *, timeout_ms: Duration | None = None) -> T:
+    def _absent(self, stored: rows.Rows, due_ms: int | None) -> set[bytes]:
+        """The replicas in ``stored`` that have neither a znode nor left meanwhile."""
+        absent = _replicas_in(stored)
+        if absent:
+            with suppress(NoNode):
+                names = self._client.children(self.path, timeout_ms=self._engine.left(due_ms))
+                absent -= rows_of_children(name.encode() for name in names).keys()
+        return absent and absent & _replicas_in(self._read(due_ms))
+
+    def _complete(self, stored: rows.Rows, absent: set[bytes], *, has_lost: bool) -> T:
+        """Return the value, unless it may lack updates."""
+        state = self._copy_of(stored)
+        if why := _why_incomplete(stored, absent, has_lost=has_lost):
+            raise Incomplete(
+                f"{self.path} may lack updates: {why}; the error's `state` has all that was "
+                "saved, and accept_losses=True returns it",
+                self.path,
+                state,
+            )
+        return state
+
+    def seal(self, *, accept_losses: bool = False, timeout_ms: Duration | None = None) -> T:
         """Make the value read-only for ever; return its final state, the same for every caller.
 
         It waits until each open replica has flushed, or its session has ended.
 
         Raises:
+            Incomplete: it is sealed, but a replica has lost updates or has ended without closing.
+                With ``accept_losses``, it returns the state all the same.
             OutcomeUnknown: updates may be refused already; call it again to finish.
         """
         due_ms = self._engine.due(timeout_ms)
@@ -316,17 +351,32 @@ class Replica[T]:
             while True:
                 # Send the updates first: the replica's session may have ended.
                 self._send(core, self._engine.left(due_ms))
-                request = core.exchange(SEAL, Delta())
+                request = core.exchange(SEAL, Delta(number=CHECKS_LOSSES))
                 request.due_ms = due_ms
                 if self._engine.call(request):
-                    stored = self._read(due_ms)
-                    if rows.SEALED not in stored:
-                        raise NoNode(f"{self.path} was sealed, and deleted since", self.path)
-                    return self._copy_of(stored)
+                    break
                 self._engine.sleep(SEAL_POLL_MS)
+            stored = self._read(due_ms)
+            if rows.SEALED not in stored:
+                raise NoNode(f"{self.path} was sealed, and deleted since", self.path)
+            if accept_losses:
+                return self._copy_of(stored)
+            stored = self._after_late_replicas(stored, due_ms)
+            return self._complete(stored, _replicas_in(stored), has_lost=core.data.has_lost)
         except (TimedOut, Unreachable, ClientClosed) as error:
             reason = f"the seal may wait for replicas, which are the children of {self.path}"
             raise as_unknown(error, f"{reason}; call seal() again") from error
+
+    def _after_late_replicas(self, stored: rows.Rows, due_ms: int | None) -> rows.Rows:
+        """Read a sealed value again for a short time, while a replica may yet leave it."""
+        end_ms = self._engine.now_ms() + LATE_MS
+        end_ms = end_ms if due_ms is None else min(end_ms, due_ms - LATE_MS)
+        while _replicas_in(stored) and rows.LOST not in stored and self._engine.now_ms() < end_ms:
+            self._engine.sleep(SEAL_POLL_MS)
+            if rows.SEALED not in (later := self._read(due_ms)):
+                break
+            stored = later
+        return stored
 
     def _copy_of(self, stored: rows.Rows) -> T:
         state, rest = State(self._cls, self.path), iter(stored.items())
@@ -343,6 +393,21 @@ class Replica[T]:
             return {} if znode is None else rows.parse_whole(znode.data)
         except RemoteProtocolError:
             raise error_of(ErrorCode.NOT_MERGING, "merging", self.path) from None
+
+
+def _replicas_in(stored: rows.Rows) -> set[bytes]:
+    return {key for key in stored if key.startswith(rows.REPLICA)}
+
+
+def _why_incomplete(stored: rows.Rows, absent: set[bytes], *, has_lost: bool) -> str:
+    """Why a value may lack updates that a replica has accepted; "" if it has all."""
+    if rows.FULL in stored:
+        return "it is full, and has left some out"
+    if has_lost or rows.LOST in stored:
+        return "a replica has lost some or was forgotten, or the znode was deleted, set or restored"
+    if absent:
+        return f"{len(absent)} of its replicas ended or lost their sessions without closing"
+    return ""
 
 
 def _note_end(

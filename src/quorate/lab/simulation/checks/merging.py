@@ -63,15 +63,17 @@ class MergingChecker:
         self.uses: list[Use] = []
         self.stored: rows.Rows = {}
         self._version = 0
+        self._listed: set[bytes] = set()  # the keys of all replicas that the value has had
 
     def on_tree(self, tree: Tree) -> None:
         """Look at a node's tree after its turn."""
         znode = tree.znodes.get(PATH.encode())
         if znode is not None and znode.mzxid > self._version:
             was_sealed, self._version = rows.SEALED in self.stored, znode.mzxid
-            self.stored = rows.parse_whole(znode.data or b"")
+            before, self.stored = self.stored, rows.parse_whole(znode.data or b"")
+            self._listed.update(key for key in self.stored if key.startswith(rows.REPLICA))
             if was_sealed or rows.SEALED in self.stored:
-                self.a_sealed_state_is_exact(tree, was_sealed=was_sealed)
+                self.a_sealed_state_is_exact(tree, before)
 
     def committed(self) -> Tally:
         """A copy of the newest committed state."""
@@ -88,9 +90,7 @@ class MergingChecker:
         state, data = use.state, use.core.data
         now = {"total": state.total.so_far(), "highest": state.highest.so_far() or 0}
         now |= {"size": len(state.seen), "own": state.shares.so_far().get(use.number, 0)}
-        # The state hides a forgotten delta, but would then lag by as much.
-        is_ending = use.core.is_over or use.process.core.is_closing
-        if not Exemption.UNFLUSHED_UPDATES.excuses(is_ending):
+        if not data.has_lost:  # the state hides a forgotten delta, but would then lag by as much
             now["sum of deltas"] = int(data.known([_TOTAL])[_TOTAL] or 0)
         before, use.shown = {**use.shown, "own": len(use.made)}, now
         fallen = [name for name in now if now[name] < before.get(name, 0)]
@@ -119,10 +119,12 @@ class MergingChecker:
         return None
 
     @safety(_SOURCE)
-    def a_sealed_state_is_exact(self, tree: Tree, *, was_sealed: bool) -> str | None:
-        """A sealed value never changes. Each replica with a session has stopped, and is in it."""
-        if was_sealed:
-            return "the value has changed after its seal"
+    def a_sealed_state_is_exact(self, tree: Tree, before: rows.Rows) -> str | None:
+        """A sealed state never changes. Each replica with a session has stopped, and is in it."""
+        if rows.SEALED in before:
+            changed = {key for key, _ in before.items() ^ self.stored.items()}
+            is_same = all(key.startswith(rows.REPLICA) for key in changed)
+            return None if is_same else "the value has changed after its seal"
         shares = self.committed().shares.so_far()
         for use in self.uses:
             core, count = use.core, shares.get(use.number, 0)
@@ -139,13 +141,27 @@ class MergingChecker:
         return None if is_final and rows.SEALED in self.stored else f"{use} was given {state}"
 
     @safety(_SOURCE)
+    def a_seal_that_returns_has_every_update(self, state: Tally) -> str | None:
+        """A seal that does not raise has every update that any replica has accepted."""
+        shares = state.shares.so_far()
+        for use in self.uses:
+            count = shares.get(use.number, 0)
+            is_unknown = rows.REPLICA + use.core.data.replica not in self._listed
+            if count != len(use.made) and not Exemption.UNFLUSHED_UPDATES.excuses(is_unknown):
+                return f"a seal returned {count} of the {len(use.made)} updates of {use}"
+        return None
+
+    @safety(_SOURCE)
     def lost_updates_are_reported(self) -> str | None:
-        """A replica that has ended returns exactly those updates that were not committed."""
+        """A replica that has ended returns exactly those updates that were not committed.
+
+        If it is in doubt about a delta, it says so, and returns no update that was committed.
+        """
         shares = self.committed().shares.so_far()
         for use in self.uses:
             data = use.core.data
             found = shares.get(use.number, 0) + int(data.unsaved.get(_TOTAL, 0))
-            is_wrong = use.core.is_over and found != len(use.made)
-            if is_wrong and not Exemption.UNFLUSHED_UPDATES.excuses(data.is_in_doubt):
+            is_right = found <= len(use.made) if data.is_in_doubt else found == len(use.made)
+            if use.core.is_over and not is_right:
                 return f"{use} made {len(use.made)} updates, and accounts for {found}"
         return None

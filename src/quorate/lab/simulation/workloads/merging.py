@@ -21,6 +21,7 @@ from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWork
 from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.merging import Incomplete
 from quorate.protocol import merging_rows as rows
 from quorate.service.server import ServerSettings
 
@@ -130,7 +131,7 @@ class MergingWorkload(ProgramWorkload):
             if step.verb == "update":
                 self._update(replica.state, use, int(step.name))
             elif step.verb == "seal":
-                self.checker.seals_return_the_final_state(use, await replica.seal())
+                await self._seal(replica, use)
             else:
                 if step.verb == "reopen":
                     self._openings[process] = process.spawn(self._open, process)
@@ -141,6 +142,16 @@ class MergingWorkload(ProgramWorkload):
             if step.verb == "seal":
                 await sleep(100 * MS)
                 process.spawn(self._perform, process, step)
+
+    async def _seal(self, replica: Replica[Tally], use: Use) -> None:
+        try:
+            state = await replica.seal()
+        except Incomplete as error:
+            state = error.state
+            self._counts["incomplete"] += 1
+        else:
+            self.checker.a_seal_that_returns_has_every_update(state)
+        self.checker.seals_return_the_final_state(use, state)
 
     def _update(self, state: Tally, use: Use, number: int) -> None:
         state.total.add()  # raises if the value is sealed
