@@ -82,8 +82,9 @@ def seals_without_waiting(_state: Any, _path: bytes) -> dict[bytes, None]:
 
 
 @GROUP.mutant(ReplicaData, "give_up", _SOURCE)
-def drops_updates_in_silence(_self: ReplicaData, _lost: Any) -> None:
+def drops_updates_in_silence(self: ReplicaData, _lost: Any) -> None:
     """A replica reports the updates that it gives up."""
+    self.has_lost = True
 
 
 @GROUP.mutant(handles, "_why_incomplete", _SOURCE)
