@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
 import pytest
 
 import quorate
@@ -38,15 +39,45 @@ def test_json_is_read_as_editors_save_it(encoding):
     "bad", [b"", b"{", b"\xff", b'{"workers": "4"}', b"null", b'{"x":' + b"[" * 100_000], ids=len
 )
 def test_a_bad_value_is_logged_once_and_changes_nothing(bad, caplog):
-    """The default stands in for it at the start, and returns when the znode is deleted."""
+    """Without an earlier valid value it raises; the default is only for a missing znode."""
     decoding = Decoding("/a", Limits, None, Limits(1))
-    reading, workers = decoding.missing, []
-    for each in (znode(bad, 1), znode(b'{"workers":2}', 2), znode(bad, 3), znode(bad, 3), None):
+    reading, workers = decoding.after(decoding.missing, znode(bad, 1)), []
+    with pytest.raises(quorate.UnfitData, match="/a"):
+        reading.served()
+    for each in (znode(b'{"workers":2}', 2), znode(bad, 3), znode(bad, 3), None):
         reading = decoding.after(reading, each)
-        workers.append(reading.value.workers)
-    assert workers == [1, 2, 2, 2, 1]
+        workers.append(reading.served().workers)
+    assert workers == [2, 2, 2, 1]
     assert [record.name for record in caplog.records] == ["quorate.work"] * 2
-    assert "keeping the default" in caplog.messages[0]
+
+
+@dataclass(frozen=True)
+class Rule:
+    burst: int = 1
+    banned: tuple[str, ...] = ()
+
+
+class Tagged(msgspec.Struct, tag=True, rename="camel"):
+    burst_max: int = 1
+    other: int = 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "good", "bad"),
+    [
+        (Rule, '{"burst": 2}', '{"brust": 2}'),
+        (Rule, '{"burst": 2, "banned": [], "new": 1}', '{"burst": 2, "burst": 3}'),
+        (Rule, "{}", '{"burst": true}'),
+        (dict[int, list[Rule]], '{"1": [{}]}', '{"1": [{}, {"baned": ["a"]}]}'),
+        (frozenset[Rule], '[{"burst": 2}]', '[{"brust": 2}]'),
+        (Tagged, '{"type": "Tagged", "burstMax": 2}', '{"type": "Tagged", "burst_max": 2}'),
+    ],
+)
+def test_a_slip_does_not_give_a_fields_default(kind, good, bad):
+    """A misspelt or repeated key is invalid at any depth, and no value is coerced."""
+    decoding = Decoding("/a", kind, None, None)
+    assert decoding.after(decoding.missing, znode(good.encode())).error is None
+    assert decoding.after(decoding.missing, znode(bad.encode())).error
 
 
 def test_the_error_of_a_decoder_is_one_bounded_line(caplog):

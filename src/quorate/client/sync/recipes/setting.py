@@ -6,17 +6,27 @@ no event has come since it was read. Callers replace it whole and take no lock; 
 outdated copy does no harm, because the next caller sees the newer event.
 """
 
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
 from quorate.client.config.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
-from quorate.client.errors import ClientClosed, Overloaded, TimedOut, Unreachable, shown_path
+from quorate.client.errors import (
+    ClientClosed,
+    NoNode,
+    Overloaded,
+    TimedOut,
+    UnfitData,
+    Unreachable,
+    shown_path,
+)
 from quorate.client.placement import core_of
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import Changes, get_or_none
 from quorate.client.sync.watch import Watch
-from quorate.client.values import Event, State
+from quorate.client.values import OPEN_ACL, AclEntry, Event, State
 
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client
@@ -49,15 +59,16 @@ class _Reader[T]:
     def read(self, timeout_ms: Duration | None) -> T:
         znode = get_or_none(self._client, self._decoding.path, timeout_ms)
         self._last = self._decoding.after(self._last, znode)
-        return self._last.value
+        return self._last.served()
 
     def key(self, _value: T) -> object:
         return self._last.data
 
 
 class Setting(Changes[T]):
-    """A znode's decoded value, to get or iterate over. Invalid data is logged and skipped.
+    """A znode's decoded value, to get, iterate over or write.
 
+    Invalid data is logged and skipped; without an earlier valid value, it raises ``UnfitData``.
     Made by ``Client.follow`` with a type or ``decode``.
     """
 
@@ -77,12 +88,67 @@ class Setting(Changes[T]):
             self._begin(self._engine)
         return self
 
+    @property
+    def error(self) -> UnfitData | None:
+        """Why the data that ``get`` or the iterator has read last is invalid; None if it is not."""
+        return self._decoding.error
+
+    def next(self, *, timeout_ms: Duration | None = None) -> T:
+        """Wait for the next valid value.
+
+        Raises:
+            UnfitData: the data is invalid, and there is no earlier valid value; it goes on.
+            TimedOut: none came within ``timeout_ms``; the iterator goes on.
+            ClientClosed: the iterator or its client is closed.
+        """
+        try:
+            return super().next(timeout_ms=timeout_ms)
+        except UnfitData:
+            self._is_stale, self._last = False, object()  # wait for a change, and yield any value
+            raise
+
+    def set(
+        self, value: T, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: Duration | None = None
+    ) -> None:
+        """Write a value as JSON. A missing znode is created with ``acl``, and so are its parents.
+
+        Raises:
+            UnfitData: readers would refuse the value, or get another; nothing was written.
+        """
+        data, due_ms = self._decoding.encode(value), self._engine.due(timeout_ms)
+        try:
+            self._client.set(self.path, data, timeout_ms=timeout_ms)
+        except NoNode:
+            left_ms = self._engine.left(due_ms)
+            self._client.update(self.path, lambda _: data, acl=acl, timeout_ms=left_ms)
+
+    def update(
+        self,
+        change: Callable[[T], T],
+        *,
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: Duration | None = None,
+    ) -> T:
+        """Replace the stored value with ``change(old)``, atomically; return what was written.
+
+        For a missing znode, ``old`` is a copy of the default. ``change`` is called again whenever
+        another client wrote first.
+
+        Raises:
+            UnfitData: the new value is invalid, or the stored one is invalid or has a key that the
+                type lacks; nothing was written.
+        """
+        changed = partial(self._decoding.changed, change)
+        znode = self._client.update(self.path, changed, acl=acl, timeout_ms=timeout_ms)
+        return self._decoding.decode(znode.data)
+
     def get(self, *, timeout_ms: Duration | None = None) -> T:
         """The current value, for as many threads as you like. It is read only after a change.
 
         During an outage it is the last one known.
 
         Raises:
+            UnfitData: the znode's data is invalid, and there is no earlier valid value.
             Unreachable: no value is known yet, and no node answers.
             TimedOut: no value is known yet, and no node answers within ``timeout_ms``.
             ClientClosed: the setting or its client is closed.
@@ -99,7 +165,7 @@ class Setting(Changes[T]):
             watch = copy.watch
             is_current = watch.last_unread is copy.event and milestones == copy.milestones
             if is_current or not self._is_reachable():
-                return copy.reading.value
+                return copy.reading.served()
         try:
             if watch is None:
                 watch = self._client.watch(self.path)
@@ -109,11 +175,11 @@ class Setting(Changes[T]):
         except Unreachable, Overloaded, TimedOut:
             if copy is None:
                 raise
-            return copy.reading.value
+            return copy.reading.served()
         copy = self._copy  # another caller may have decoded, or logged, this version meanwhile
         reading = self._decoding.after(copy.reading if copy else self._decoding.missing, znode)
         self._copy = _Copy(reading, self._engine.core, watch, event, milestones)
-        return reading.value
+        return reading.served()
 
     def _is_reachable(self) -> bool:
         """Whether the session that serves this path is connected or new, ignoring other groups."""
