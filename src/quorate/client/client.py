@@ -1,5 +1,7 @@
 """The public client API: ``Client``, with one method per operation."""
 
+import os
+import weakref
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -106,6 +108,7 @@ class Client:
         self._updater = Updater(engine)
         self._replicas: dict[Any, ReplicaCore] = {}
         self._ended_replicas: dict[Any, ReplicaCore] = {}
+        self._begun_replicas: weakref.WeakSet[ReplicaCore] = weakref.WeakSet()
 
     def __del__(self) -> None:
         if self._was_opened:
@@ -131,8 +134,15 @@ class Client:
 
         If the client is disconnected, they remain until the session times out. Code that runs
         under a lock or as a leader loses its hold; this waits for it to end, at most for a lease.
+
+        Raises:
+            Refused, OutcomeUnknown: the client is closed, but updates of a merging value are lost.
         """
+        replicas = list(self._begun_replicas)
         await self._engine.stop()
+        losses = [each.untold_loss(os.getpid(), self._engine.epoch) for each in replicas]
+        if loss := next(filter(None, losses), None):
+            raise loss
 
     def __await__(self) -> Generator[Any, None, Self]:
         return self.open().__await__()
@@ -852,13 +862,13 @@ class Client:
         """Iterate over a znode's value, now and after every change; None while it is missing.
 
         A slow reader skips values, but never gets an old value after a newer one. With ``kind``
-        or ``decode`` it yields decoded values; a bad one is logged, and the last good one stays.
+        or ``decode`` it yields decoded values; a bad one is logged, and the last valid one stays.
 
         Args:
             path: of the znode.
-            kind: decode JSON as this type: a dataclass, ``int``, ``dict[str, int]`` and so on.
+            kind: decode JSON as this type: a dataclass, a pydantic model, ``int`` and so on.
             decode: or call this with the data; it raises if the value is bad.
-            default: the value while the znode is missing, and until the first good value.
+            default: the value while the znode is missing; never in place of invalid data.
         """
         if kind is None and decode is None and default is None:
             return Changes(

@@ -11,14 +11,16 @@ from support.virtual_time import in_virtual_time
 
 
 async def lose_updates(cluster, client, usage, *, is_entered):
-    """Close the client during an outage, with one delta on its way and 100 more updates."""
+    """Closing raises during an outage, with one delta on its way and 100 more updates."""
     await client.open()
     await (usage.open() if is_entered else usage.ready())
     with cluster.cut(client):
         usage.state.total.add(1)
         await asyncio.sleep(1)
         usage.state.total.add(100)
-        await client.close()
+        with pytest.raises(quorate.QuorateError, match="take_unsaved"):
+            await client.close()
+    assert client.state is quorate.State.CLOSED
 
 
 @pytest.mark.sampled

@@ -1,6 +1,8 @@
 # Written by tools/sync_twin.py from client/client.py: change that one.
 """The public client API: ``Client``, with one method per operation."""
 
+import os
+import weakref
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -107,6 +109,7 @@ class Client:
         self._updater = Updater(engine)
         self._replicas: dict[Any, ReplicaCore] = {}
         self._ended_replicas: dict[Any, ReplicaCore] = {}
+        self._begun_replicas: weakref.WeakSet[ReplicaCore] = weakref.WeakSet()
 
     def __del__(self) -> None:
         if self._was_opened:
@@ -132,8 +135,15 @@ class Client:
 
         If the client is disconnected, they remain until the session times out. Code that runs
         under a lock or as a leader loses its hold; this waits for it to end, at most for a lease.
+
+        Raises:
+            Refused, OutcomeUnknown: the client is closed, but updates of a merging value are lost.
         """
+        replicas = list(self._begun_replicas)
         self._engine.stop()
+        losses = [each.untold_loss(os.getpid(), self._engine.epoch) for each in replicas]
+        if loss := next(filter(None, losses), None):
+            raise loss
 
     def __enter__(self) -> Self:
         statement = entering(self)
@@ -832,13 +842,13 @@ class Client:
         """Iterate over a znode's value, now and after every change; None while it is missing.
 
         A slow reader skips values, but never gets an old value after a newer one. With ``kind``
-        or ``decode`` it yields decoded values; a bad one is logged, and the last good one stays.
+        or ``decode`` it yields decoded values; a bad one is logged, and the last valid one stays.
 
         Args:
             path: of the znode.
-            kind: decode JSON as this type: a dataclass, ``int``, ``dict[str, int]`` and so on.
+            kind: decode JSON as this type: a dataclass, a pydantic model, ``int`` and so on.
             decode: or call this with the data; it raises if the value is bad.
-            default: the value while the znode is missing, and until the first good value.
+            default: the value while the znode is missing; never in place of invalid data.
         """
         if kind is None and decode is None and default is None:
             return Changes(

@@ -155,6 +155,7 @@ class Replica[T]:
 
     def _begin(self, core: ReplicaCore, due_ms: int | None = None) -> None:
         """Start a replica and wait briefly for the stored state, which may be sealed or full."""
+        self._client._begun_replicas.add(core)  # noqa: SLF001
         self._engine.share(core)
         limit_ms = self._engine.now_ms() + ANSWER_MS
         self._engine.until(core, partial(_has_begun, core), min(limit_ms, due_ms or limit_ms))

@@ -7,6 +7,7 @@ process supplies what an operating system would: an event loop, connections, clo
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from random import Random
 from typing import Any, Final
@@ -153,7 +154,8 @@ class ClientProcess:
                 socket.stall(until_us, only_replies=fault == "deafen")
 
     async def _close(self, restart_us: int) -> None:
-        await self.client.close()
+        with suppress(*CALL_ERRORS):  # lost updates of a merging value, which have their own check
+            await self.client.close()
         await sleep(1 + self.route.rng.draw(EXIT_US))
         self.strike("kill", restart_us)
 
