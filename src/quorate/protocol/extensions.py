@@ -54,6 +54,15 @@ STAT_COUNTER_MAX: Final = 2**31 - 1
 sessions of quorate's client.
 """
 
+RELEASE: Final = b"\1"
+"""Follows the version in the ``delete`` with which a contender removes its own znode."""
+
+BROKEN: Final = -1
+"""The ``cversion`` of a contender's znode after any other ``delete`` (``tree/broken_holds.py``).
+
+An ephemeral znode has no children, so nothing else changes that field.
+"""
+
 UPGRADE_STEP: Final = (
     "stop all nodes, workers and clients of releases before 0.3.0 and upgrade them together"
 )

@@ -1,15 +1,22 @@
 """The names of the znodes below a recipe's path (docs/reference/locks.md).
 
-    -__WRIT__-<hex>__lock__0000000041       exclusive; kazoo's names end in the same way
-    -__WRIT__-<hex>-d0__lock__0000000042    the same, and promises to leave no delay marker
-    -<hex>__rlock__0000000043               shared; it may have -d0 too
-    -__WRIT__-<hex>-of5__lock__0000000044   wants one of five permits
+    -q-__WRIT__-<hex>__lock__0000000041     exclusive; kazoo's names end in the same way
+    -q-__WRIT__-<hex>-d0__lock__0000000042  the same, and promises to leave no delay marker
+    -q-<hex>__rlock__0000000043             shared; it may have -d0 too
+    -q-<hex>__rlock__lock__0000000043       the same, with the ending that kazoo's Lock waits for
+    -q-__WRIT__-<hex>-of5__lock__0000000044 wants one of five permits
     <a holder's name>.delay5000             persistent: withholds the lock after that holder dies
     _c_<id>-lock-0000000045                 of the Go client, or Curator's mutex or leader selector
     _c_<id>-latch-0000000046                of Curator's leader latch
     _c_<id>-__WRIT__0000000047              of Curator's write lock; its read lock has __READ__
 
 Groups and barriers have labels of their own. Recipes ignore all other names.
+
+A contender whose name begins with ``-q-`` promises to leave when its znode is broken
+(``tree/broken_holds.py``). Those of release 0.3.0 lack the ``-q``.
+
+That release takes every name that kazoo's Lock sees for an exclusive one. So the nodes add kazoo's
+ending, once all of them know it (``tree/lock_queue.py``). On ZooKeeper the contender adds it.
 
 kazoo and the Go client find the number in our names. Curator does not: it sorts all children by the
 text after its own label, or else by the whole name. A dash sorts before every number, so Curator
@@ -28,6 +35,12 @@ MEMBER: Final = "__member__"
 PARTY: Final = "__party__"
 SWEEPER: Final = "__sweeper__"
 
+FOR_KAZOO: Final = "lock__"
+"""Follows ``SHARED``."""
+
+BREAKABLE: Final = "-q-"
+
+_SHARED_FOR_KAZOO: Final = SHARED + FOR_KAZOO
 _NO_DELAY: Final = "-d0"
 
 _NUMBER: Final = r"([0-9]{10,19}|-[0-9]{9,10})(?:\.delay([0-9]{1,10}))?$"
@@ -62,9 +75,17 @@ def has_spent_number(names: Iterable[str]) -> bool:
 
 def prefix_of(unique: int, label: str, *, has_delay: bool = True) -> str:
     """A name up to its number; ``unique`` has 128 random bits."""
-    head = "-__WRIT__-" if label.endswith(EXCLUSIVE) else "-" if label == SHARED else ""
+    if label.endswith(EXCLUSIVE):
+        head = BREAKABLE + "__WRIT__-" + f"{unique:032x}"[10:]
+    else:
+        head = (BREAKABLE if label == SHARED or label[1:] in _MEANINGS else "") + f"{unique:032x}"
     promise = "" if has_delay or label not in (EXCLUSIVE, SHARED) else _NO_DELAY
-    return head + f"{unique:032x}"[len(head) :] + promise + label
+    return head + promise + label
+
+
+def has_own_label(place: Place) -> bool:
+    """Whether this contender has the label of quorate or kazoo, and not that of Curator or Go."""
+    return place.name.rstrip("0123456789").endswith((EXCLUSIVE, SHARED))
 
 
 def leaves_no_marker(place: Place) -> bool:
@@ -113,7 +134,7 @@ def queue(names: Iterable[str], *labels: str) -> list[Place]:
     for name in names:
         if found := _NAME.search(name) or _OTHER_NAME.search(name):
             label, number, delay_ms = found.groups()
-            label = _MEANINGS.get(label, label)
+            label = SHARED if _SHARED_FOR_KAZOO in name else _MEANINGS.get(label, label)
             if label in labels:
                 places.append(Place(int(number), int(delay_ms or 0), name, label, _count_max(name)))
     places.sort()

@@ -15,14 +15,37 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
+from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.lock_grants import BLOCKED, GRANTED, UNDECIDED
-from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place, queue
+from quorate.protocol.recipe_layout import (
+    BREAKABLE,
+    EXCLUSIVE,
+    FOR_KAZOO,
+    SHARED,
+    Place,
+    has_own_label,
+    queue,
+)
+from quorate.replication.levels import LEVEL_WITH_BROKEN_HOLDS
 from quorate.tree.limits.work import REQUEST_WORK, Work
 from quorate.tree.store.table import Table
 from quorate.tree.store.znode import Stored, Znode
 
 CHILDREN_MAX: Final = 20_000
 """No index is built for a path with more children, since that happens within one turn."""
+
+SHARED_ENDING: Final = SHARED.encode()
+
+
+def seen_by_kazoo(path: bytes, level: int) -> bytes:
+    """The path that a sequential znode gets before its number, if this ends in ``SHARED_ENDING``.
+
+    Caches keep their names: kazoo is not among them, and a writer of release 0.3.0 must know them.
+    """
+    is_own = path.startswith(BREAKABLE.encode(), path.rfind(b"/") + 1)
+    if is_own and level >= LEVEL_WITH_BROKEN_HOLDS and not is_hold(path):
+        return path + FOR_KAZOO.encode()
+    return path
 
 
 def is_ephemeral(znode: Stored | None) -> bool:
@@ -96,7 +119,7 @@ class LockQueue:
             place.number > self._last_number
             and place.count_max == self._permits
             and (place.count_max == 1 or place.label == EXCLUSIVE)
-            and place.name.rstrip("0123456789").endswith(place.label)
+            and has_own_label(place)
         )
 
     def remove(self, path: bytes) -> list[bytes]:

@@ -19,6 +19,7 @@ from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCod
 from quorate.tree import writes
 from quorate.tree.access import cache_locks
 from quorate.tree.access.acl import OPEN_ACL, Acl, Entry, read_acl
+from quorate.tree.broken_holds import is_breakable
 from quorate.tree.limits.work import Work
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
@@ -210,6 +211,17 @@ class _UndoDelete(NamedTuple):
         state.replies.listings.forget(self.parent.path)  # the child is now the last
 
 
+class _UndoBreak(NamedTuple):
+    path: bytes
+    fields: tuple[int, int, int, int]
+
+    def undo(self, state: State) -> None:
+        znode = state.find(self.path)
+        assert znode is not None
+        state.touch(self.path, znode)
+        znode.cversion, znode.version, znode.mzxid, znode.mtime = self.fields
+
+
 class _UndoSetData:
     def __init__(self, state: State, path: bytes, znode: Znode) -> None:
         self.path, self.data, self.owner = path, znode.data, znode.ephemeral_owner
@@ -245,7 +257,7 @@ class _UndoSetAcl(NamedTuple):
         znode.aversion = self.aversion
 
 
-_Undo: TypeAlias = _UndoCreate | _UndoDelete | _UndoSetData | _UndoSetAcl
+_Undo: TypeAlias = _UndoCreate | _UndoDelete | _UndoBreak | _UndoSetData | _UndoSetAcl
 
 
 def _undo_all(state: State, undo_log: list[_Undo]) -> None:
@@ -351,13 +363,7 @@ def _apply_part(state: State, txn: Transaction, part: Part, undo_log: list[_Undo
     if isinstance(part, Create):
         return _apply_create(state, txn, part, undo_log)
     if isinstance(part, Delete):
-        parent = _ParentCounters.of(state, part.path)
-        before = state.znodes.get(part.path)
-        writes.delete(state, txn, part.path, part.version)
-        assert parent is not None
-        assert before is not None
-        undo_log.append(_UndoDelete(part.path, before, parent))
-        return MULTI_HEADER.pack(OpCode.DELETE, False, 0)
+        return _apply_delete(state, txn, part, undo_log)
     assert isinstance(part, SetAcl)
     return _apply_set_acl(state, txn, part, undo_log)
 
@@ -373,6 +379,20 @@ def _apply_create(state: State, txn: Transaction, part: Create, undo_log: list[_
         return MULTI_HEADER.pack(OpCode.CREATE, False, 0) + encode_buffer(path)
     stat = encode_stat(state.znodes[path])
     return MULTI_HEADER.pack(OpCode.CREATE2, False, 0) + encode_buffer(path) + stat
+
+
+def _apply_delete(state: State, txn: Transaction, part: Delete, undo_log: list[_Undo]) -> bytes:
+    parent = _ParentCounters.of(state, part.path)
+    before = state.znodes.get(part.path)
+    undo: _Undo | None = None
+    if isinstance(before, Znode) and is_breakable(state, part.path, before):
+        undo = _UndoBreak(part.path, (before.cversion, before.version, before.mzxid, before.mtime))
+    elif before is not None and parent is not None:
+        undo = _UndoDelete(part.path, before, parent)
+    writes.delete(state, txn, part.path, part.version)
+    assert undo is not None
+    undo_log.append(undo)
+    return MULTI_HEADER.pack(OpCode.DELETE, False, 0)
 
 
 def _apply_set_acl(state: State, txn: Transaction, part: SetAcl, undo_log: list[_Undo]) -> bytes:

@@ -9,7 +9,7 @@ from struct import Struct
 from typing import Any, Final, TypeAlias
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.extensions import STAT_COUNTER_MAX, is_own_session
+from quorate.protocol.extensions import BROKEN, STAT_COUNTER_MAX, is_own_session
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.lock_grants import BLOCKED, UNDECIDED, encode_ruling
@@ -29,7 +29,7 @@ from quorate.tree.access.logins import without_notes
 from quorate.tree.access.rights import ACTORS_SECRET, LOOK_UP
 from quorate.tree.limits.work import NAME_WORK, REQUEST_WORK
 from quorate.tree.listing_cache import encode_names
-from quorate.tree.lock_queue import is_ephemeral, verdict_on
+from quorate.tree.lock_queue import SHARED_ENDING, seen_by_kazoo, verdict_on
 from quorate.tree.merging import exchanges
 from quorate.tree.objects import calls
 from quorate.tree.paths import ROOT
@@ -426,11 +426,16 @@ def _may_hold(request: Request, reader: Reader) -> bytes:
     """Tell a contender whether it may hold (``protocol/lock_grants.py``), and watch its znode."""
     lock, name = _path(reader), _path(reader)
     parent, znodes = request.find(lock, READ), request.state.znodes
-    if not name[-1:].isdigit():
-        name = b"%b%010d" % (name, parent.sequence - 1)
     prefix = lock if lock == ROOT else lock + b"/"
     path, verdict = prefix + name, UNDECIDED
-    if request.watcher is not None and b"/" not in name and is_ephemeral(znodes.get(path)):
+    if not name[-1:].isdigit():
+        if path.endswith(SHARED_ENDING):
+            path = seen_by_kazoo(path, request.state.level)
+        path = b"%b%010d" % (path, parent.sequence - 1)
+        name = path[len(prefix) :]
+    znode = znodes.get(path)
+    is_intact = isinstance(znode, Znode) and znode.ephemeral_owner > 0 and znode.cversion != BROKEN
+    if request.watcher is not None and b"/" not in name and is_intact:
         request.find(path, READ)
         verdict = verdict_on(request.watches.queues, znodes, request.state.work, lock, parent, path)
     if verdict != UNDECIDED:

@@ -142,12 +142,13 @@ def _path_and_stat(state: State, txn: Transaction, path: bytes, xid: int) -> byt
 def apply_delete(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
-    """``path, version -> nothing``."""
+    """``path, version -> nothing``. A contender appends ``RELEASE``."""
     path_size = int32_at(frames, at + 12) if at + _BODY <= stop else -1
     version_at = at + _BODY + path_size
     if version_at + 4 > stop or path_size < 0:
         raise _malformed()
-    delete(state, txn, frames[at + _BODY : version_at], int32_at(frames, version_at))
+    is_release = version_at + 4 < stop
+    delete(state, txn, frames[at + _BODY : version_at], int32_at(frames, version_at), is_release)
     return _REPLY_PACK(REPLY_SIZE, xid, txn.zxid, 0) if with_reply else NO_REPLY
 
 

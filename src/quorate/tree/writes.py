@@ -16,7 +16,7 @@ The caller advances ``state.zxid`` after a successful write; a refused write tak
 from typing import Final
 
 from quorate.protocol.cache_layout import is_hold
-from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE, is_own_session
+from quorate.protocol.extensions import BROKEN, COUNTER_MAX, RECIPE_MODE, is_own_session
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
 from quorate.replication.old_levels import (
@@ -38,10 +38,12 @@ from quorate.tree.access.acl import (
     resolve_acl,
 )
 from quorate.tree.access.rights import LOOK_UP
+from quorate.tree.broken_holds import break_znode, is_breakable
 from quorate.tree.groups.group import across_shards, is_supervisor
 from quorate.tree.limits.footprint import acl_bytes
 from quorate.tree.limits.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.limits.reserve import ACL_RESERVE
+from quorate.tree.lock_queue import SHARED_ENDING, seen_by_kazoo
 from quorate.tree.objects import holders
 from quorate.tree.paths import MACHINES, ROOT, is_valid_name, is_valid_path, parent_of
 from quorate.tree.refused import Blocked, Refused
@@ -237,6 +239,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
     if parent.acl is not OPEN_ACL and not (path == MACHINES and _is_machine(state, session)):
         require(parent.acl, CREATE, session)
     if flags & _SEQUENTIAL:
+        if path.endswith(SHARED_ENDING):
+            path = seen_by_kazoo(path, state.level)
         path = b"%b%010d" % (path, parent.sequence)
         if group is not None:
             group.wait_for(path)
@@ -343,8 +347,10 @@ def raise_counter(state: State, txn: Transaction, path: bytes, number: int) -> N
         znode.sequence, znode.pzxid = number, txn.zxid
 
 
-def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
-    """Delete a childless znode.
+def delete(
+    state: State, txn: Transaction, path: bytes, version: int, is_release: bool = False
+) -> None:
+    """Delete a childless znode. That of a contender is only broken, unless this is its release.
 
     Raises:
         Refused: BAD_ARGUMENTS (malformed, or a system znode), NO_NODE, NO_AUTH
@@ -367,8 +373,12 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.NO_NODE)
     if version != -1 and version != version_of(znode):
         raise Refused(ErrorCode.BAD_VERSION)
-    if isinstance(znode, Znode) and znode.children:
-        raise Refused(ErrorCode.NOT_EMPTY)
+    if isinstance(znode, Znode):
+        if znode.children:
+            raise Refused(ErrorCode.NOT_EMPTY)
+        if not is_release and is_breakable(state, path, znode):
+            break_znode(state, txn, path, znode)
+            return
     if state.objects:
         holders.refuse_delete(state, parent_path, path)
     if state.frozen:
@@ -450,6 +460,8 @@ def check(state: State, txn: Transaction, path: bytes, version: int) -> None:
     if znode is None:
         raise missing(path)
     require(acl_of(znode, state.acls), READ, txn.session)
+    if isinstance(znode, Znode) and znode.cversion == BROKEN and znode.ephemeral_owner > 0:
+        raise Refused(ErrorCode.NO_NODE)  # ``is_broken``, inlined
     if version not in (-1, version_of(znode)):
         raise Refused(ErrorCode.BAD_VERSION)
 

@@ -25,6 +25,7 @@ from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.old_levels import LEVEL_WITH_DISMISSALS
 from quorate.tree.access.acl import READ
 from quorate.tree.access.dismissals import dismiss, key_of
+from quorate.tree.broken_holds import is_broken
 from quorate.tree.groups.group import Group
 from quorate.tree.refused import Blocked, Refused
 from quorate.tree.reply_cache import ReplyCache
@@ -175,6 +176,6 @@ def _presence(state: State, group: Group, session: Session, path: bytes) -> int:
     if group.is_changing(path) or not group.owns(path):
         return Presence.UNSURE
     if path in session.ephemerals:
-        return Presence.OWN
+        return Presence.GONE if is_broken(state.znodes[path]) else Presence.OWN
     is_gone = state.gate.permits(session, path, READ) and path not in state.znodes
     return Presence.GONE if is_gone else Presence.UNSURE

@@ -8,6 +8,7 @@ A prepared transaction cannot fail, because:
     * each znode that its writes depend on is locked, with the parents of its creates and deletes;
       other writes, ends of sessions, reaping, and the upkeep of objects wait or pass it by
     * ``finish`` has the identities that ``prepare`` had, and repeats no check and no hard quota
+    * it also has the rules that ``prepare`` had, although the feature level may have risen
     * parts that depend on more are refused: on a session, on users' code, or on ``/zookeeper``
 """
 
@@ -25,9 +26,10 @@ from quorate.protocol.groups import (
     read_longs,
     read_mark,
 )
-from quorate.protocol.jute import Reader
+from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
+from quorate.replication.levels import LEVEL_WITH_BROKEN_HOLDS
 from quorate.replication.old_levels import LEVEL_WITH_ACCESS
 from quorate.tree.access.acl import READ
 from quorate.tree.access.rights import Rights
@@ -105,6 +107,8 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     if moving is not None:
         hand_over.set_seal(group, moving.move)
         adoption.dismiss_owners(state, group)
+    if state.level >= LEVEL_WITH_BROKEN_HOLDS:
+        encoded += INT.pack(state.level)
     locks = (list(exclusive), shared)
     ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
     quota_holds.hold(state, txn_id, ledger.prepared[txn_id])
@@ -279,7 +283,8 @@ def _seal_awaits_transactions(group: Group) -> bool:
 
 
 def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Prepared) -> bytes:
-    parts = read_multi(Reader(prepared.parts), ALL_PARTS, state.work)
+    reader = Reader(prepared.parts)
+    parts = read_multi(reader, ALL_PARTS, state.work)
     for part in parts:
         if isinstance(part, Regroup):
             roster.regroup(state, group, txn, part)
@@ -287,7 +292,13 @@ def _apply_committed(state: State, group: Group, txn: Transaction, prepared: Pre
         if isinstance(part, HandOver):
             hand_over.hand_over(state, group, txn, part)
             return _HANDED_OVER
-    return _apply_prepared(state, txn, prepared, parts)
+    level = state.level
+    is_noted = reader.at < reader.end
+    state.level = reader.int32() if is_noted else min(level, LEVEL_WITH_BROKEN_HOLDS - 1)
+    try:
+        return _apply_prepared(state, txn, prepared, parts)
+    finally:
+        state.level = level
 
 
 def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: list[Part]) -> bytes:

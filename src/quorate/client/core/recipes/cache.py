@@ -97,6 +97,7 @@ class _Contender(ContenderCore):
     """
 
     asks_node = False  # caches and writers must see each other in the listing
+    meets_kazoo = False
 
     def __init__(
         self, wire_path: bytes, lock: str, note: bytes, enter: Enter, *, shared: bool

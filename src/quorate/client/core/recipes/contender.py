@@ -16,6 +16,9 @@ its turn comes: it lists again when the last but one ahead of it leaves, and the
 deletions it waits for. Only a delay marker can appear ahead of it after a listing: a persistent
 znode that a holder with ``delay_ms`` creates, and that stays if its hold is lost.
 
+If somebody else deletes the znode, a quorate node only marks it as broken
+(``tree/broken_holds.py``). A holder then loses its hold, and a waiter queues again.
+
 Invariants:
     * a contender holds at most once, and a lost hold never comes back
     * it holds only after a grant or listing that shows its own znode, with a watch on that znode
@@ -31,6 +34,7 @@ from typing import Any, Final, TypeAlias
 from quorate.client.core import requests
 from quorate.client.core.lease import MARGIN_PARTS
 from quorate.client.core.recipes.participant import (
+    GIVEN_UP,
     PARENT,
     RETRY_MS,
     UNIQUE_MAX,
@@ -53,9 +57,10 @@ from quorate.client.errors import (
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import Overloaded, QuorateError
 from quorate.protocol import recipe_layout as layout
+from quorate.protocol.extensions import BROKEN
 from quorate.protocol.groups import Presence
 from quorate.protocol.lock_grants import BLOCKED, GRANTED, NO_RULING, UNDECIDED, Ruling
-from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place
+from quorate.protocol.recipe_layout import EXCLUSIVE, FOR_KAZOO, SHARED, Place
 
 Changes: TypeAlias = dict[str, object]
 """New values of attributes, which the blocking client applies in one uninterruptible step."""
@@ -81,10 +86,11 @@ class ContenderCore(Participant):
         was_blocked: it has seen contenders that it must wait for, or was withheld.
         was_withheld: a restored cluster has refused its znode, since an old holder may remain.
         asks_node: False: it lists the queue even where the node could grant the lock.
+        meets_kazoo: contenders of kazoo may share its path.
     """
 
     was_withheld = False
-    asks_node = True
+    asks_node = meets_kazoo = True
 
     def __init__(
         self,
@@ -209,6 +215,24 @@ class ContenderCore(Participant):
         super()._on_deleted()
         self.lose("its znode was deleted")
 
+    def _stats(self, names: Sequence[str], *, watch: bool = False) -> Steps[list[Stat | None]]:
+        """Also notice if its own znode is broken; for a waiter, it then counts as missing."""
+        stats = yield from super()._stats(names, watch=watch)
+        if self._name in names:
+            at = names.index(self._name)
+            if (own := stats[at]) is not None and own.cversion == BROKEN:
+                if self.was_granted:
+                    self.lose("its znode was deleted")
+                else:
+                    self._owner, stats[at] = GIVEN_UP, None
+        return stats
+
+    @property
+    def _is_watched(self) -> bool:
+        """A watch on the children reports a deletion, but not that a znode is broken."""
+        is_enough = self.core.is_foreign or not self.was_granted
+        return self._name in self._watches or (is_enough and PARENT in self._watches)
+
     def _may_retry(self, error: QuorateError) -> bool:
         if not (self.wait or self.was_granted) and isinstance(error, (Unreachable, Overloaded)):
             return False
@@ -235,6 +259,8 @@ class ContenderCore(Participant):
 
     def _acquire(self) -> Steps[bool]:
         """Begin the hold; False if it must start over or leave. No hold begins anywhere else."""
+        if self.shared and self._needs_kazoos_ending and self._prefix.endswith(SHARED):
+            return False  # it chose the name before it knew the service
         is_its_turn = (yield from self._wait_for_grant()) or (yield from self._wait_for_turn())
         if not (is_its_turn and (yield from self._confirm())):
             return False
@@ -262,7 +288,7 @@ class ContenderCore(Participant):
     def release_aside(self) -> tuple[requests.Request[None], Changes, Changes]:
         """For a hold that the core does not run: the delete, and the changes before and after."""
         return (
-            requests.delete(self.wire_path, self.path, None),
+            self._release_of(self.wire_path, self.path),
             {"wants_out": True, "worker": None, "stage": _LEAVING},
             {"_prefix": "", "_name": "", "_watches": {}, "stage": _OUT},
         )
@@ -279,7 +305,13 @@ class ContenderCore(Participant):
             prefix, self._chosen_prefix = self._chosen_prefix, ""
             return prefix
         unique = self.core.rng.randrange(UNIQUE_MAX)
-        return layout.prefix_of(unique, self._label, has_delay=self.delay_ms > 0)
+        prefix = layout.prefix_of(unique, self._label, has_delay=self.delay_ms > 0)
+        return prefix + FOR_KAZOO if self.shared and self._needs_kazoos_ending else prefix
+
+    @property
+    def _needs_kazoos_ending(self) -> bool:
+        """Whether it must give its name the ending that a quorate node would add."""
+        return self.meets_kazoo and self._label == SHARED and self.core.is_foreign
 
     def _read_behind_create(self) -> requests.Request[Any]:
         if self.asks_node and self.core.grants_locks:

@@ -27,6 +27,7 @@ from quorate.client.core.session_state import SessionState
 from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable, Withheld
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
+from quorate.protocol.extensions import RELEASE
 from quorate.protocol.lock_grants import Ruling
 from quorate.protocol.recipe_layout import Place, prefix_of
 
@@ -46,6 +47,8 @@ UNIQUE_MAX: Final = (1 << 128) - 1
 """Bounds the random part of a name; a power of two would take two draws on average."""
 ADOPTED: Final = -1
 """The owner of a znode that has moved: the client's current or first session in the new group."""
+GIVEN_UP: Final = -2
+"""In place of the owner, for a znode that counts for nothing but must still be deleted."""
 PARENT: Final = ""
 """Passed instead of a child's name, this means the recipe's path itself."""
 
@@ -386,7 +389,7 @@ class Participant(ABC):
     def _delete_own(self) -> Steps[None]:
         if not self._name:
             yield from self._search()
-        elif self._owner == self.core.session.id or self._has_moved:  # a moved znode may live on
+        elif self._owner in (self.core.session.id, GIVEN_UP) or self._has_moved:  # it may live on
             yield from self._delete(self._name)
 
     def _search(self) -> Steps[None]:
@@ -411,9 +414,15 @@ class Participant(ABC):
             return self.wire_parent, self.parent
         return self._wire_child_prefix + name.encode(), self._child_prefix + name
 
+    def _release_of(self, wire_path: bytes, path: str) -> Request[None]:
+        """A delete that removes a contender's znode, which any other would only break."""
+        request = requests.delete(wire_path, path, None)
+        if not self.core.is_foreign:
+            request.body += RELEASE
+        return request
+
     def _delete(self, name: str) -> Steps[None]:
-        wire_path, path = self._at(name)
-        (answer,) = yield [requests.delete(wire_path, path, None)]
+        (answer,) = yield [self._release_of(*self._at(name))]
         if not isinstance(answer, NoNode):
             value_of(answer)
 
