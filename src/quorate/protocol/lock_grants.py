@@ -8,6 +8,9 @@ A request that is sent right behind the create has the name without its number, 
 child. Unless the verdict is ``UNDECIDED``, the reply has the whole name, and the node has set a
 one-shot data watch on that znode. After ``BLOCKED``, one event with another verdict follows, unless
 that watch fires first. The event leaves the watch in place.
+
+When a znode is broken, a data watch of its owner first gets an event with the verdict ``DEPOSED``.
+So a client that deletes the znode of its own hold has lost that hold when the reply arrives.
 """
 
 from typing import Final, NamedTuple
@@ -18,6 +21,7 @@ UNDECIDED: Final = 0
 """The node cannot tell; the contender must list the queue, as it does on ZooKeeper."""
 BLOCKED: Final = 1
 GRANTED: Final = 2
+DEPOSED: Final = 3
 
 VERDICT_EVENT: Final = 0x7180
 

@@ -12,6 +12,7 @@ Invariants:
 """
 
 from quorate.protocol.extensions import BROKEN
+from quorate.protocol.lock_grants import DEPOSED, VERDICT_EVENT
 from quorate.protocol.recipe_layout import BREAKABLE, EXCLUSIVE, SHARED, queue
 from quorate.replication.levels import LEVEL_WITH_BROKEN_HOLDS
 from quorate.tree.state import State, Transaction
@@ -40,5 +41,7 @@ def break_znode(state: State, txn: Transaction, path: bytes, znode: Znode) -> No
     znode.cversion, znode.version = BROKEN, next_version(znode.version)
     znode.mzxid, znode.mtime = txn.zxid, txn.time_ms
     watches = txn.watches
+    if path in watches.data:
+        watches.fire(watches.queues, VERDICT_EVENT + DEPOSED, path, txn.zxid, znode.acl)
     if path in watches.data or watches.hears_all:
         watches.report(DATA_CHANGED, path, txn.zxid, znode.acl)

@@ -25,7 +25,7 @@ from typing import Any, Final, Protocol
 
 from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.extensions import is_own_session
-from quorate.protocol.lock_grants import UNDECIDED, VERDICT_EVENT
+from quorate.protocol.lock_grants import DEPOSED, UNDECIDED, VERDICT_EVENT
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import EventType, WatchType, encode_event
 from quorate.tree.access.acl import OPEN_ACL, READ, Acl
@@ -291,7 +291,10 @@ class ClientWatches(Watches):
         """
         self.work.pulse()
         if table is self.queues:
-            self._update_queue(event_type, path, zxid, acl)
+            if event_type == VERDICT_EVENT + DEPOSED:
+                self._tell_owner(event_type, path, zxid)
+            else:
+                self._update_queue(event_type, path, zxid, acl)
             return
         in_data = table is self.data
         notified = self._take(self.data if in_data else self.children, path, in_data=in_data)
@@ -333,6 +336,12 @@ class ClientWatches(Watches):
             self._tell_verdict(queue.verdict_on(contender), contender, zxid, acl)
         if queue.is_empty:
             del self.queues[lock]
+
+    def _tell_owner(self, event_type: int, path: bytes, zxid: int) -> None:
+        """Tell a contender that its znode is broken. Other clients may not know this event."""
+        for watcher in self.data.get(path, {}):
+            if watcher not in self.unswept and path in watcher.session.ephemerals:
+                watcher.notify(encode_event(event_type, path, zxid))
 
     def _tell_verdict(self, verdict: int, path: bytes, zxid: int, acl: Acl) -> None:
         holders = self.data.get(path, {})

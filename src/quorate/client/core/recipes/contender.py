@@ -59,7 +59,7 @@ from quorate.errors import Overloaded, QuorateError
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol.extensions import BROKEN
 from quorate.protocol.groups import Presence
-from quorate.protocol.lock_grants import BLOCKED, GRANTED, NO_RULING, UNDECIDED, Ruling
+from quorate.protocol.lock_grants import BLOCKED, DEPOSED, GRANTED, NO_RULING, UNDECIDED, Ruling
 from quorate.protocol.recipe_layout import EXCLUSIVE, FOR_KAZOO, SHARED, Place
 
 Changes: TypeAlias = dict[str, object]
@@ -203,7 +203,10 @@ class ContenderCore(Participant):
         super().on_event(kind, name)
 
     def on_ruling(self, ruling: Ruling) -> None:
-        if self.owns(ruling.name):
+        if ruling.verdict == DEPOSED:
+            if ruling.name == self._name:
+                self._on_broken()
+        elif self.owns(ruling.name):
             self._ruling = ruling
             if ruling.name in self._watches:
                 self.scheduler.wake(self)
@@ -215,16 +218,22 @@ class ContenderCore(Participant):
         super()._on_deleted()
         self.lose("its znode was deleted")
 
+    def _on_broken(self) -> None:
+        """Give up the hold or the place in the queue. The znode stays until ``_delete_own``."""
+        if self.was_granted:
+            self.lose("its znode was deleted")
+        else:
+            self._owner = GIVEN_UP
+            self.scheduler.wake(self)
+
     def _stats(self, names: Sequence[str], *, watch: bool = False) -> Steps[list[Stat | None]]:
         """Also notice if its own znode is broken; for a waiter, it then counts as missing."""
         stats = yield from super()._stats(names, watch=watch)
         if self._name in names:
             at = names.index(self._name)
             if (own := stats[at]) is not None and own.cversion == BROKEN:
-                if self.was_granted:
-                    self.lose("its znode was deleted")
-                else:
-                    self._owner, stats[at] = GIVEN_UP, None
+                self._on_broken()
+                stats[at] = own if self.was_granted else None
         return stats
 
     @property
