@@ -13,7 +13,6 @@ from typing import Any, Final, NamedTuple
 
 from quorate.actors.classes import ActorClass
 from quorate.errors import DidNotHappen
-from quorate.lab.simulation.exemptions import Exemption
 from quorate.lab.simulation.properties import liveness, safety
 from quorate.lab.simulation.world import World
 from quorate.protocol import actor_records as records
@@ -84,14 +83,12 @@ class ActorChecker:
     """Checks the accounts of one run. ``kind`` is the newest text of their class.
 
     Attributes:
-        deposed: the partition and the fence of each hold that an operator was told to delete.
     """
 
     def __init__(self, world: World, kind: ActorClass, partitions: int, groups: int) -> None:
         self.partitions = partitions
         self.actors = {it: Actor(kind.name, partition_of(it, partitions), it) for it in ACCOUNTS}
         self.orders: list[Order] = []
-        self.deposed: set[tuple[int, int]] = set()
         self._world, self.kind, self._has_groups = world, kind, groups > 1
         self._paths = {key: each.path("state").encode() for key, each in self.actors.items()}
         self._locks = [folder_of(kind.name, it, "lock").encode() for it in range(partitions)]
@@ -142,12 +139,9 @@ class ActorChecker:
             return
         order.has_happened = True
         if order.verb == "get":
-            entries, fence = outcome
+            entries, _fence = outcome
             self._shown.append((order, entries))
-            # The worker of a deleted hold cannot know that in time.
-            is_deposed = (self.actors[order.key].partition, fence) in self.deposed
-            if not Exemption.DELETED_HOLDER.excuses(is_deposed):
-                self.no_query_is_stale(order, entries)
+            self.no_query_is_stale(order, entries)
             for entry in entries:
                 self._learn(self._order_of(entry), entry)
         elif not order.is_mail:

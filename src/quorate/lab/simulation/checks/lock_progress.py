@@ -195,15 +195,15 @@ class LockProgressChecker:
     @liveness("documentation: locks")
     def deposed_holders_are_told(self, attempt: Attempt) -> str | None:
         """A hold ends within 0.5 s after another client deletes its znode."""
-        if not self._locks.is_exempt(attempt):
+        if attempt.contender.path not in self._locks.broken:
             return None
-        return self._overdue(attempt.note, attempt, "has held without a znode")
+        return self._overdue(attempt.note, attempt, "has held with a broken znode")
 
     @liveness("documentation: locks")
     def only_faults_end_a_hold(self, attempt: Attempt) -> str | None:
         """Without a fault, a hold lasts until it is released."""
         process = attempt.process
-        if self._locks.is_exempt(attempt) or process.core.is_closing:
+        if attempt.contender.path in self._locks.broken or process.core.is_closing:
             return None
         if self.is_disturbed(process):
             return None

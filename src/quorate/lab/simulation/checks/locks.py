@@ -2,9 +2,6 @@
 
 The checker reads the tree of whichever node has applied the most, before that node's replies leave.
 It identifies a znode by its data and orders znodes by czxid, so it shares no code with the recipes.
-
-The recipes promise no exclusion for a holder whose znode another client deletes. The checker
-exempts such a holder from exclusion, but not from the fence or the guard.
 """
 
 from collections.abc import Callable
@@ -85,7 +82,7 @@ class LockChecker:
         attempts: the latest one with each note.
         processes: the living ones.
         queues: the children of each recipe's path, oldest first.
-        deleted: the znodes that another client was told to delete.
+        broken: the znodes that another client has deleted, and that stay until their owners leave.
         refused: how many writes the fenced store refused.
         floor: zxids up to this one are of a cluster that was lost. What was granted there may be
             missing in the tree, and still excludes every later holder.
@@ -95,7 +92,7 @@ class LockChecker:
         self.attempts: dict[bytes, Attempt] = {}
         self.processes: list[ClientProcess] = []
         self.queues: dict[str, list[Child]] = {}
-        self.deleted: set[str] = set()
+        self.broken: set[str] = set()
         self.refused = self.floor = 0
         self._world = world
         self._zxid = 0
@@ -145,18 +142,19 @@ class LockChecker:
                 self._seen[path] = Child(child.czxid, path, attempt, bool(marked))
                 if not marked:
                     self._arrived_us[parent] = self._world.now_us
+            if tree.znodes[wire_path].cversion:
+                self.broken.add(path)
             queue.append(self._seen[path])
         return sorted(queue)
 
     def on_grant(self, attempt: Attempt, is_disturbed: Callable[[ClientProcess], bool]) -> None:
         """Check a hold that has just started."""
-        if not self.is_exempt(attempt):
-            earlier = [other for other in self._granted if attempt.conflicts_with(other)]
-            self.no_two_sure_holders(attempt, earlier)
-            self.holders_wait_for_earlier_work(attempt, earlier, is_disturbed)
-            self.sure_holders_have_their_znode(attempt)
-            self.fences_only_rise(attempt, earlier)
-            self.lost_locks_are_withheld(attempt, earlier)
+        earlier = [other for other in self._granted if attempt.conflicts_with(other)]
+        self.no_two_sure_holders(attempt, earlier)
+        self.holders_wait_for_earlier_work(attempt, earlier, is_disturbed)
+        self.sure_holders_have_their_znode(attempt)
+        self.fences_only_rise(attempt, earlier)
+        self.lost_locks_are_withheld(attempt, earlier)
         self._granted.append(attempt)
 
     def on_store(self, attempt: Attempt) -> None:
@@ -174,18 +172,13 @@ class LockChecker:
         """Whether any client would act as a holder now."""
         return any(attempt.is_sure(self._world.now_ms) for attempt in self._granted)
 
-    def is_exempt(self, attempt: Attempt) -> bool:
-        """Whether another client has deleted its znode."""
-        path = attempt.contender.path
-        return Exemption.DELETED_HOLDER.excuses(path in self.deleted and path in self._gone_us)
-
     # ---- properties ----------------------------------------------------------------------------
 
     @safety("Chubby §2.4")
     def no_two_sure_holders(self, attempt: Attempt, earlier: list[Attempt]) -> str | None:
         """The sure holders of a lock are one writer, only readers, or at most its permits."""
         now_ms = self._world.now_ms
-        sure = [other for other in earlier if other.is_sure(now_ms) and not self.is_exempt(other)]
+        sure = [other for other in earlier if other.is_sure(now_ms)]
         if len(sure) < attempt.contender.permits:
             return None
         return f"{attempt} holds beside {', '.join(map(str, sure))}"
@@ -197,7 +190,7 @@ class LockChecker:
         earlier: list[Attempt],
         is_disturbed: Callable[[ClientProcess], bool],
     ) -> str | None:
-        """Work whose hold was closed or cancelled has a lease to stop in before another one begins.
+        """Work whose hold has ended has a lease to stop in before another one begins.
 
         After a fault this holds only while that client is sure that its session lives.
         """
@@ -211,18 +204,18 @@ class LockChecker:
             is_due = now_ms >= other.stopping_since_us // 1_000 + core.lease.span_ms
             return not is_due and (is_leased or not is_disturbed(process))
 
-        working = [other for other in earlier if is_at_work(other) and not self.is_exempt(other)]
+        working = [other for other in earlier if is_at_work(other)]
         if len(working) < attempt.contender.permits:
             return None
         return f"{attempt} holds beside the work of {', '.join(map(str, working))}"
 
     @safety("documentation: locks")
     def sure_holders_have_their_znode(self, attempt: Attempt) -> str | None:
-        """A holder is sure only while its znode exists, unless another client deleted it."""
+        """A holder is sure only while its znode exists, whatever other clients delete."""
         path = attempt.contender.path
         is_gone = path in self._gone_us or path not in self._seen
         is_gone &= attempt.contender.fence > self.floor
-        if is_gone and path not in self.deleted and attempt.is_sure(self._world.now_ms):
+        if is_gone and attempt.is_sure(self._world.now_ms):
             return f"{attempt} is sure, but {path} is gone"
         return None
 
@@ -258,9 +251,9 @@ class LockChecker:
 
     @safety("documentation: locks")
     def guards_refuse_late_writes(self, attempt: Attempt) -> str | None:
-        """A transaction under a hold takes effect only while the holder's znode exists."""
-        is_late = attempt.contender.path in self._gone_us
-        return f"{attempt} wrote after its znode was gone" if is_late else None
+        """A transaction under a hold takes effect only until the holder's znode is deleted."""
+        is_late = attempt.contender.path in self._gone_us or attempt.contender.path in self.broken
+        return f"{attempt} wrote after its znode was deleted" if is_late else None
 
     @safety("Chubby §2.4")
     def lost_locks_are_withheld(self, attempt: Attempt, earlier: list[Attempt]) -> str | None:

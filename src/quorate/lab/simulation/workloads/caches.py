@@ -30,7 +30,7 @@ from quorate.tree.tree import Tree
 
 PATH: Final = "/cached"
 STEPS: Final = PROCESS_STEPS.extended(
-    {"get": "", "reopen": "", "set": "wait= late=", "delete": "wait= late=", **VERBS}
+    {"get": "", "reopen": "", "depose": "", "set": "wait= late=", "delete": "wait= late=", **VERBS}
 )
 _GET: Final = STEPS(["get"])
 OPERATOR: Final = 250
@@ -51,6 +51,16 @@ class _Plan(StepPlan):
         ):
             for _ in range(scenario.duration_us // (rng.pick(gaps_ms) * MS)):
                 draw(rng.draw(scenario.duration_us), self._client())
+        for _ in range(rng.draw(3)):
+            self._unnoticed_deposal(rng.draw(scenario.duration_us), self._client())
+
+    def _unnoticed_deposal(self, at_us: int, client: int) -> None:
+        """Delete the hold of a cache that hears nothing, and then write."""
+        other = self._client()
+        self._add(at_us, client, "get")
+        self._add(at_us + 100 * MS, client, "deafen for=500ms")
+        self._add(at_us + 100 * MS, other, "depose")
+        self._add(at_us + 150 * MS, other, "set")
 
     def _get(self, at_us: int, client: int) -> None:
         self._add(at_us, client, "reopen" if self._rng.chance(0.03) else "get")
@@ -137,6 +147,8 @@ class CachesWorkload(ProgramWorkload):
                 self._cache_cores.pop(process, None)
                 self._caches[process] = process.client.cache(PATH)
                 await cache.close()
+            elif step.verb == "depose":
+                await self._depose_readers(process)
             elif step.verb in ("set", "delete"):
                 write = partial(cache.set, b"") if step.verb == "set" else cache.delete
                 await write(
@@ -172,6 +184,11 @@ class CachesWorkload(ProgramWorkload):
             process.strike("stall", self._world.now_us + late_us)
             if "wait" in options:
                 self._process(OPERATOR).spawn(depose, self._process(OPERATOR))
+
+    async def _depose_readers(self, operator: ClientProcess) -> None:
+        for _, cache in self._open_caches():
+            if cache.reader is not None and cache.reader.path:
+                await operator.client.delete(cache.reader.path)
 
     def _open_caches(self) -> list[tuple[ClientProcess, CacheCore]]:
         return [each for each in self._cache_cores.items() if each[0].died_us is None]

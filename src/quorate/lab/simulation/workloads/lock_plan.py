@@ -64,6 +64,7 @@ class LockPlan(StepPlan):
         for number, action in enumerate(self._scenario.actions):
             if action.name == DISASTER:
                 self._hold_in_the_gap(action.at_us, f"/gap-{number}")
+        self._steps = [self._widened(step) for step in self._steps]
 
     def _hold_in_the_gap(self, at_us: int, path: str) -> None:
         """Take a lock that the next cluster has never heard of, and have the others ask for it."""
@@ -114,6 +115,13 @@ class LockPlan(StepPlan):
         if step.words[0] not in ("lock", "lead") or self._rng.chance(0.2):
             return step
         return Step(step.at_us, step.client, (*step.words, f"stop={self._span(50, 1_000, 6_000)}"))
+
+    def _widened(self, step: Step) -> Step:
+        """Make some deletes recursive, and some a transaction."""
+        if step.words[0] != "delete":
+            return step
+        options = self._maybe(0.3, "all") + self._maybe(0.3, "multi")
+        return Step(step.at_us, step.client, (*step.words, *options.split()))
 
     def _shutdown(self, at_us: int, client: int) -> None:
         """Cancel a holder's work or close its client, while another client waits."""

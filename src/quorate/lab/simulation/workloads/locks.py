@@ -34,7 +34,7 @@ _STEPS: Final = PROCESS_STEPS.extended(
         "lock": "PATH hold= stop= delay= guarded wait= permits= shared try",
         "lead": "PATH hold= stop= delay= guarded",
         "meet": "PATH parties= wait=",
-        "delete": "PATH place=",
+        "delete": "PATH place= all multi",
         **dict.fromkeys(("release", "cancel", "litter"), "PATH"),
     },
     **dict.fromkeys(("permits", "parties", "place"), _COUNT),
@@ -183,10 +183,18 @@ class LocksWorkload(ProgramWorkload):
             await process.client.create(f"{step.name}/litter__lock__", sequential=True)
             return
         queue = [each for each in self._locks.queues.get(step.name, ()) if not each.is_marker]
-        for child in queue[step.options.get("place", 1) - 1 :][:1]:
-            self._locks.deleted.add(child.path)
-            await process.client.delete(child.path)
-            self._counts["deleted"] += 1
+        if "all" not in step.options:
+            queue = queue[step.options.get("place", 1) - 1 :][:1]
+        if "multi" in step.options and queue:
+            async with process.client.transaction() as transaction:
+                for child in queue:
+                    transaction.delete(child.path)
+        else:
+            for child in queue:
+                await process.client.delete(child.path)
+        self._counts["deleted"] += len(queue)
+        if "all" in step.options:  # as the recursive delete of another library ends
+            await process.client.delete(step.name)
 
     # ---- the end -------------------------------------------------------------------------------
 

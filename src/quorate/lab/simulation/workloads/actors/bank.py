@@ -132,10 +132,9 @@ class Bank:
         return None, "", 0
 
     async def _depose(self, process: ActorProcess, key: str) -> None:
-        _, path, fence = self._holder_of(key)
+        _, path, _ = self._holder_of(key)
         if path and process.is_up:
             self._is_calm = False
-            self.checker.deposed.add((self.checker.actors[key].partition, fence))
             with suppress(QuorateError):
                 await process.client.delete(path)
 
