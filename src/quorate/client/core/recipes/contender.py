@@ -239,7 +239,7 @@ class ContenderCore(Participant):
     @property
     def _is_watched(self) -> bool:
         """A watch on the children reports a deletion, but not that a znode is broken."""
-        is_enough = self.core.is_foreign or not self.was_granted
+        is_enough = not (self.was_granted and self.core.grants_locks)
         return self._name in self._watches or (is_enough and PARENT in self._watches)
 
     def _may_retry(self, error: QuorateError) -> bool:

@@ -80,10 +80,7 @@ class Order:
 
 
 class ActorChecker:
-    """Checks the accounts of one run. ``kind`` is the newest text of their class.
-
-    Attributes:
-    """
+    """Checks the accounts of one run. ``kind`` is the newest text of their class."""
 
     def __init__(self, world: World, kind: ActorClass, partitions: int, groups: int) -> None:
         self.partitions = partitions
