@@ -19,6 +19,7 @@ COMMANDS = {
     "object-faults": "5 min     replicated objects while each member in turn is killed, checked",
     "actor-faults": "20 min    a bank of actors while workers and nodes fail, checked",
     "takeover": "1 min     time to the next holder after a kill, pause, cut-off or release",
+    "kills": "3 min     how often a killed holder keeps its lock for the session timeout",
     "soak": "30 min    saturating load, every answer checked, memory watched",
     "overload": "2 min     up to ten times more writes than can be served",
     "failure-graph": "1 min     throughput while nodes are killed, as a picture",

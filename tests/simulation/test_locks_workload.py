@@ -1,13 +1,10 @@
 """The locks workload: scripted cases for each rule, random runs, and its scenario syntax."""
 
 import re
-from contextlib import nullcontext
-from dataclasses import replace
 
 import pytest
 
 from quorate.client.core import requests
-from quorate.client.core.participants import Participants
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import ask
 from quorate.errors import BadInput
@@ -19,10 +16,9 @@ from quorate.lab.simulation.scenario import parse_scenario
 from quorate.lab.simulation.workloads.catalogue import workload_named
 from support import ROOT
 from support.lock_mutants import SCRIPTED
-from support.seeded_runs import SCRIPT_SEEDS, must_break, run_seed, scripted
+from support.seeded_runs import must_break, run_seed, scripted
 
 MUTANTS = {mutant.name: mutant for mutant in (*GROUP.mutants, *SCRIPTED.mutants)}
-LEADERLESS = "counts-hang-up-time-without-a-leader"  # violates no property, and has its own test
 
 TWO_HOLDERS = "no two sure holders"
 LEFT_BEHIND = "no contender is left behind"
@@ -48,6 +44,7 @@ LATECOMER = (
     "at 3s jump-clock 1 1h; 3 17s lock /l{option}"
 )
 STOPPING = "duration 8s; 1 0s lock /l hold=9s stop={stop}; 2 0.6s lock /l; 1 4s {verb} /l"
+UNNOTICED = f"{QUEUE} guarded; 1 1s release /l; 1 1.5s lock /l; 2 2s deafen for=1s; 1 2s delete /l"
 COUNTED_UNAWARES = "1 0s meet /b wait=1.1s; 1 1s deafen for={fault}; 2 1.05s meet /b"
 
 CASES = {
@@ -65,12 +62,24 @@ CASES = {
     "grants-a-permit-too-many": (TWO_HOLDERS, PERMITS),
     "watches-one-holder-of-a-semaphore": (NO_TURN, f"{PERMITS}; 1 2s release /l"),
     "waits-for-foreign-znodes": (NO_TURN, "1 0s lock /l; 1 0.6s litter /l; 2 1s lock /l"),
-    "waits-without-watching-itself": (NO_TURN, f"{QUEUE}; 1 1s delete /l place=2"),
+    "waits-without-watching-itself": (
+        "deposed waiters queue again",
+        f"{QUEUE}; 1 1s delete /l place=2",
+    ),
     "sleeps-through-missed-events": (NO_TURN, f"{QUEUE}; 2 1s reset for=50ms; 1 1s release /l"),
     "holds-without-a-znode": (
         "deposed holders are told",
         f"1 0s settings timeout=3s; {QUEUE}; 2 4s delete /l",
     ),
+    "removes-a-living-holders-znode": (
+        NO_ZNODE,
+        f"{QUEUE}; 1 1s deafen for=1s; 2 1s delete /l all",
+    ),
+    "leaves-a-broken-hold-at-once": (
+        WORK,
+        "1 0s lock /l hold=9s stop=1s; 2 0.6s lock /l; 2 4s delete /l multi",
+    ),
+    "passes-the-check-of-a-broken-znode": ("guards refuse late writes", UNNOTICED),
     "gives-up-with-its-session": (
         "faults fail no waiter",
         "1 0s settings; 1 1s cut for=3s; 1 2.5s lock /l",
@@ -80,7 +89,7 @@ CASES = {
         "2 0s lock /l; 1 0s settings unnumbered; 1 1s deafen for=0.1s; 1 1s lock /l; 1 1.05s reset",
     ),
     "forgets-a-cancelled-wait": (LEFT_BEHIND, f"{QUEUE} wait=0.5s"),
-    "forgets-a-lost-hold": (LEFT_BEHIND, f"{QUEUE}; 1 1s reset for=470ms"),
+    "forgets-a-lost-hold": (LEFT_BEHIND, f"{QUEUE}; 2 1s delete /l"),
     "holds-after-closing": (NO_ZNODE, f"{QUEUE}; 1 1s deafen for=1s; 1 1s close"),
     "trusts-the-refusal-of-a-resent-create": (LEFT_BEHIND, RESENT),
     "releases-only-once": (
@@ -100,20 +109,17 @@ CASES = {
         WITHHELD,
         (
             "1 0s lock /l hold=9s stop=3s delay=2s; 2 0.6s lock /l; 1 1s cancel /l; "
-            "1 1s reset for=0.7s"
+            "1 1s reset for=1.4s"
         ),
     ),
     "fences-with-sequence-numbers": (
         "fences only rise",
         "1 1s lock /l hold=0s; 1 1s lock /l hold=0s; 2 5s lock /l",
     ),
-    "guards-with-the-parent": (
-        "guards refuse late writes",
-        f"{QUEUE} guarded; 1 1s release /l; 1 1.5s lock /l; 2 2s deafen for=1s; 1 2s delete /l",
-    ),
+    "guards-with-the-parent": ("guards refuse late writes", UNNOTICED),
     "skips-the-lock-delay": (WITHHELD, f"{DELAYED}; 1 1s kill for=9s"),
     "holds-without-a-delay-marker": (WITHHELD, f"{DELAYED}; 1 1s kill for=9s"),
-    "takes-a-loss-for-a-release": (WITHHELD, f"{DELAYED}; 1 1s reset for=470ms"),
+    "takes-a-loss-for-a-release": (WITHHELD, f"{DELAYED}; 2 1s delete /l"),
     "times-the-delay-of-a-living-holder": (WITHHELD, f"{DELAYED}; 1 2s kill for=9s"),
     "shortens-the-delay-of-a-waiter": (WITHHELD, LATECOMER.format(option="")),
     "delays-after-a-release": (LEFT_BEHIND, "1 0s lock /l delay=9s; 2 0.6s lock /l"),
@@ -143,9 +149,7 @@ CASES = {
             for n in (1, 2, 3)
         ),
     ),
-    "keeps-its-lease-after-a-reset": (NO_ZNODE, f"{QUEUE}; 1 1s reset for=2s"),
-    "waits-to-be-told-of-a-reset": (NO_ZNODE, f"{QUEUE}; 1 1s pause for=1s; 1 1.1s reset"),
-    "counts-a-reset-from-its-discovery": (NO_ZNODE, f"{QUEUE}; 1 1s pause for=1s; 1 1.1s reset"),
+    "takes-a-reset-for-a-hang-up": (NO_ZNODE, f"{QUEUE}; 1 1s reset-node for=2s"),
     "hangs-up-before-it-reconnects": (
         NO_ZNODE,
         f"1 0s settings hangup=100ms; {QUEUE}; 1 1s deafen for=2s",
@@ -154,7 +158,6 @@ CASES = {
         "dead contenders make way",
         f"1 0s settings timeout=3s; {QUEUE}; 1 4s kill",
     ),
-    "shortens-the-hang-up-timeout": (NO_ZNODE, f"{QUEUE}; 1 1s reset for=2s"),
     "trusts-hang-ups-of-proxies": (NO_ZNODE, f"1 0s settings proxy; {QUEUE}; 1 1s reset for=2s"),
     "counts-its-own-close-as-a-hang-up": (
         LEASE,
@@ -163,7 +166,6 @@ CASES = {
             "at 1.1s isolate 2; at 3.3s heal"
         ),
     ),
-    "closes-a-session-that-came-back": (NO_ZNODE, f"{QUEUE}; 1 1s reset; 1 1.3s pause for=1s"),
     "counts-a-party-twice": (WHOLE_GROUPS, "1 1s lag by=20ms for=1s; 1 1s meet /b; 1 1s meet /b"),
     "opens-for-one-group-only": (
         NO_ANSWER,
@@ -173,7 +175,7 @@ CASES = {
     "trusts-an-unconfirmed-withdrawal": (ALL_OR_NONE, COUNTED_UNAWARES.format(fault="4s")),
     "takes-an-expiry-for-a-withdrawal": (
         ALL_OR_NONE,
-        "1 0s meet /b wait=1.1s; 1 1s reset for=1s; 2 1.05s meet /b",
+        "1 0s meet /b wait=1.1s; 1 1s reset for=2s; 2 1.05s meet /b",
     ),
     "closes-without-withdrawing": (
         "only faults leave a party in doubt",
@@ -218,7 +220,7 @@ def broken_by(name, script):
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("name", [name for name in MUTANTS if name != LEADERLESS])
+@pytest.mark.parametrize("name", MUTANTS)
 def test_each_rule_is_needed(name):
     """The rule's scenario passes with the rule and violates the expected property without it."""
     expected, script = CASES[name]
@@ -231,23 +233,6 @@ def test_a_wrong_lease_leads_to_two_holders(name, monkeypatch):
     for check in (NO_ZNODE, LEASE):
         monkeypatch.setattr(LockChecker, check.replace(" ", "_"), lambda *_: None)
     assert broken_by(name, CASES[name][1]) == TWO_HOLDERS
-
-
-@pytest.mark.parametrize("is_mutated", [False, True])
-def test_a_session_outlasts_a_reset_while_there_is_no_leader(is_mutated, monkeypatch):
-    """Its client cannot resume it then, and would lose it if that time counted."""
-    expired, end_session = [], Participants.end_session
-    monkeypatch.setattr(Participants, "end_session", lambda self: expired.append(end_session(self)))
-    script = (
-        "nodes 3; 1 0s settings timeout=9s; 1 0s lock /l; at 2s isolate 1; at 2s isolate 2; "
-        "1 3s reset; at 4s heal"
-    )
-    with MUTANTS[LEADERLESS].applied() if is_mutated else nullcontext():
-        for seed in range(1, SCRIPT_SEEDS if is_mutated else 4):  # it decides who leads
-            passed(replace(scenario(script), seed=seed))
-            if expired:
-                break
-    assert bool(expired) is is_mutated
 
 
 def test_the_fenced_store_refuses_a_paused_holder(monkeypatch):

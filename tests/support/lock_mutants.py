@@ -14,7 +14,6 @@ from quorate.protocol.recipe_layout import Place, marker_of
 from quorate.service.batch import Expire
 from quorate.service.client import Client
 from quorate.service.connections import Connections
-from quorate.service.service import ClientService
 from quorate.service.sessions.tracker import SessionTracker
 
 SCRIPTED = Group("locks, by script", workload="locks")
@@ -71,14 +70,6 @@ def expires_without_checking_again(
 ) -> Expire | None:
     """The leader cancels an expiry if a write of that session was still on its way."""
     return Expire(log_time_ms, first.sessions, first.epoch) if self.is_leading else None
-
-
-@SCRIPTED.mutant(ClientService, "tick", _SESSIONS)
-def counts_hang_up_time_without_a_leader(original: Any, self: ClientService, now_ms: int) -> None:
-    """Hang-up timers stand still while there is no leader, because no client can resume then."""
-    if self.availability.unserved_since_ms is not None:
-        self.expiry._close_abandoned_sessions(now_ms - self.now_ms)
-    original(self, now_ms)
 
 
 @SCRIPTED.mutant(Connections, "end", _SESSIONS)

@@ -1,8 +1,7 @@
-"""Helpers for the connections of both clients: addresses, errors, resets and forks."""
+"""Helpers for the connections of both clients: addresses, errors and forks."""
 
 import concurrent.futures.thread  # noqa: F401 - see below
 import encodings.idna  # noqa: F401 - a lookup would import both, unknown to a fork (late_imports.py)
-import errno
 import ipaddress
 import os
 import random
@@ -13,16 +12,10 @@ from contextlib import suppress
 from typing import Any, Final
 
 from quorate.client.core.host_selector import Endpoint
-from quorate.platforms import IS_POSIX
 from quorate.transports.failures import CLOSED_IN_HANDSHAKE, why
 
 NO_ADDRESS: Final = "its name has no address"
 CLOSED_BY_NODE: Final = "it closed the connection"
-
-_BROKEN: Final = (
-    *(errno.ENOTCONN, errno.EINVAL, errno.ECONNRESET, errno.ECONNABORTED, errno.ENETRESET),
-    *(errno.EPIPE, errno.ESHUTDOWN, errno.ENOBUFS, errno.EBADF, errno.ENOTSOCK),
-)
 
 
 class SrvName(Endpoint):
@@ -59,24 +52,6 @@ def error_text(error: Exception) -> str:
     if error.args == (CLOSED_IN_HANDSHAKE,):
         return f"{CLOSED_IN_HANDSHAKE}; check that this port speaks TLS"
     return (error.strerror if isinstance(error, OSError) else "") or str(error)
-
-
-def is_sound(sock: socket.socket) -> bool:
-    """Whether a connected socket is open and has not been reset. Any thread may ask.
-
-    Unlike a read, this sees past unread bytes, and leaves the error for the event loop. Unlike
-    ``poll``, it exists everywhere, and on macOS it does not take the node's close for a reset.
-    """
-    try:
-        sock.getpeername()
-        if not IS_POSIX:  # Windows remembers the peer, but reports a reset to every sender
-            with suppress(BlockingIOError):
-                sock.send(b"")
-    except OSError as error:
-        if error.errno not in _BROKEN and not getattr(error, "winerror", None):
-            raise  # from a signal handler
-        return False
-    return sock.fileno() >= 0  # else another thread closed it, and another socket may have answered
 
 
 def replace_descriptor(descriptor: int) -> None:

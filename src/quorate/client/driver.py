@@ -27,14 +27,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeVar
 from quorate.client.core.effects import Effects, SessionSettings
 from quorate.client.core.feed import FeedCore
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.lease import LOOKS_MIN
 from quorate.client.core.recipes.calls import ParkedCall
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.rotation import Rotation
-from quorate.client.core.session import CLOSE_TIMEOUT_MS, HANGUP_TIMEOUT_MS, SessionCore, session_of
+from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore, session_of
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.environment import Environment
@@ -67,8 +66,6 @@ STATES_MAX: Final = 1_000
 
 CLOCK_CHECK_MS: Final = 100
 """How often leases are checked while a lock is held, since timers stop during a system suspend."""
-
-_CHECK_MS_MIN: Final = 10
 
 FORKED: Final = (
     "this client, hold or iterator was opened before a fork and belongs to the parent process; "
@@ -123,12 +120,11 @@ class Link(Protocol):
         """The local and the remote address."""
         ...
 
-    def is_sound(self) -> bool:
-        """Ask the socket whether it is still free of a reset; False if the link cannot tell.
+    def reset(self) -> None:
+        """Abort with a TCP reset, which unlike an orderly close starts no hang-up timer.
 
-        A close by the node is no reset. After a first call from the loop, any thread may ask.
+        A link that ends in any way but ``abort`` does the same, since its session may live on.
         """
-        ...
 
     def fileno(self) -> int:
         """A descriptor of the socket; -1 without one."""
@@ -146,7 +142,7 @@ class Owner(Protocol):
 
     def on_opened(self, link: Link) -> None: ...
     def on_data(self, link: Link, data: bytes) -> None: ...
-    def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None: ...
+    def on_closed(self, link: Link, reason: str) -> None: ...
     def on_refused(self, link: Link, reason: str) -> None: ...
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None: ...
     def on_congested(self, link: Link, *, congested: bool) -> None: ...
@@ -183,8 +179,6 @@ class Driver(Environment, ABC):
     def _configure(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
         self.settings, self.tls = settings, tls
         self._rotation = None if settings.login is None else Rotation(settings.login)
-        look_ms = (settings.hangup_timeout_ms or HANGUP_TIMEOUT_MS) // LOOKS_MIN
-        self._check_ms = min(max(look_ms, _CHECK_MS_MIN), CLOCK_CHECK_MS)
 
     def _reset(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
         """Take the state of a client that was never opened."""
@@ -204,7 +198,6 @@ class Driver(Environment, ABC):
         self._loop: Loop | None = None
         self._links: dict[SessionCore, Link] = {}
         self._core_by_link: dict[Link, SessionCore] = {}
-        self._lingering: dict[SessionCore, Link] = {}  # unused but kept open: ``Effects.linger``
         self._pending_effects: deque[tuple[SessionCore, Effects]] = deque()
         self._timer: Timer | None = None
         self._timer_ms = 0
@@ -644,15 +637,12 @@ class Driver(Environment, ABC):
     def disown(self) -> None:
         """In a forked child, let go of the parent's sockets, so that they close when it dies."""
         self.is_forked = True
-        for link in self._open_links():
+        for link in self._links.values():
             link.disown()
 
     def descriptors(self) -> list[int]:
         """Those of the sockets on which a session may depend."""
-        return [each for link in self._open_links() if (each := link.fileno()) >= 0]
-
-    def _open_links(self) -> list[Link]:
-        return [*self._links.values(), *self._lingering.values()]
+        return [each for link in self._links.values() if (each := link.fileno()) >= 0]
 
     def listen(self) -> Inbox[State]:
         """Return a new inbox that gets the client's connection state, now and at each change."""
@@ -737,8 +727,8 @@ class Driver(Environment, ABC):
         if core.layout is not None:
             self._turn_routed()
             return
-        hang_up, endpoint, out, states, woken, finished, changed, _ = effects = core.take()
-        if hang_up or endpoint or states or woken or changed or self._lingering:
+        hang_up, endpoint, out, states, woken, finished, changed = effects = core.take()
+        if hang_up or endpoint or states or woken or changed:
             self._perform(core, effects)
         else:  # the common case of ``_perform``, inlined for speed
             if out and core in self._links:
@@ -759,18 +749,13 @@ class Driver(Environment, ABC):
         self._end_turn(self.router.has_holders)
 
     def _perform(self, core: SessionCore, effects: Effects) -> None:
-        hang_up, endpoint, out, states, woken, finished, changed, linger = effects
+        hang_up, endpoint, out, states, woken, finished, changed = effects
         if hang_up and core.refusal is not None and core in self.cores:
             self._report_refusal(core)
         if hang_up and core in self._links:
             link = self._links.pop(core)
             del self._core_by_link[link]
-            if linger:
-                self._lingering[core] = link
-            else:
-                link.abort()
-        if core in self._lingering and not core.is_lingering:
-            self._lingering.pop(core).abort()
+            self._leave(link, is_over=core.state is State.CLOSED)
         if endpoint is not None:
             if core.settings.login is not None:
                 core.settings.login.refresh()
@@ -794,6 +779,13 @@ class Driver(Environment, ABC):
             self.feeds.follow(core, is_cut_off=hang_up or endpoint is not None)
         if (states or changed or endpoint is not None) and not core.settings.is_relay:
             self._logs[core].report(core, states, changed)
+
+    def _leave(self, link: Link, *, is_over: bool) -> None:
+        """An orderly close tells the node that the client has ended, and so have its holds."""
+        if is_over:
+            link.abort()
+        else:
+            link.reset()
 
     def _report_refusal(self, core: SessionCore) -> None:
         for states in self._opening:
@@ -830,7 +822,7 @@ class Driver(Environment, ABC):
                     report_trial(trial.failure)
             due_ms = None if due_ms is None else self._rotation.deadline_ms(due_ms)
         if has_holders and due_ms is not None:
-            due_ms = min(due_ms, self.now_ms() + self._check_ms)
+            due_ms = min(due_ms, self.now_ms() + CLOCK_CHECK_MS)
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:
                 return  # the earlier timer will reschedule
@@ -852,7 +844,7 @@ class Driver(Environment, ABC):
             return
         if self.on_connection is not None:
             self.on_connection()
-        self._core_by_link[link].opened(self.now_ms(), link.ends(), link.is_sound)
+        self._core_by_link[link].opened(self.now_ms(), link.ends())
         self._turn()
 
     def on_data(self, link: Link, data: bytes) -> None:
@@ -861,17 +853,13 @@ class Driver(Environment, ABC):
             self._core_by_link[link].received(data, self.now_ms())
             self._turn()
 
-    def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:
+    def on_closed(self, link: Link, reason: str) -> None:
         """Handle a closed connection or a failed attempt."""
         if link in self._core_by_link:
             core = self._core_by_link.pop(link)
             del self._links[core]
-            core.closed(reason, self.now_ms(), by_node=by_node)
+            core.closed(reason, self.now_ms())
             self._turn()
-        for core in [core for core, each in self._lingering.items() if each is link]:
-            del self._lingering[core]
-            core.lease.closed(by_node=by_node)
-            self._turn_for(core)
 
     def on_refused(self, link: Link, reason: str) -> None:
         """Handle a connection that TLS has ended because of either side's certificate."""
@@ -880,8 +868,6 @@ class Driver(Environment, ABC):
             del self._links[core]
             core.refused(reason, self.now_ms())
             self._turn()
-        else:
-            self.on_closed(link, reason, by_node=False)
 
     def on_failed(self, link: Link, error: OSError | UnicodeError | QuorateError) -> None:
         """Handle a failed name lookup or ``open_socket``; a ``QuorateError`` closes the client."""

@@ -8,11 +8,9 @@ A closed engine can be opened again, on any loop. It is reset in place, since re
 """
 
 import asyncio
-import errno
 import socket
 import ssl
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar, cast
 
@@ -28,7 +26,6 @@ from quorate.client.dialling import (
     NO_ADDRESS,
     SrvName,
     error_text,
-    is_sound,
     literal_address,
     replace_descriptor,
     shuffled_addresses,
@@ -39,6 +36,7 @@ from quorate.client.hooks.pairing import JOB_CONTENDER
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.extensions import SocketAddress
+from quorate.transports.closing import reset_at_close
 from quorate.transports.dialling import dial
 from quorate.transports.reading import limit_reads, untie
 
@@ -198,17 +196,13 @@ class Engine(Driver):
 class _Link(asyncio.Protocol):
     """One asyncio connection to a node. It resolves the node's name and tries each address.
 
-    For ``is_sound`` it keeps a duplicate of the socket. The event loop closes its own before it
-    reports why, and it may report a reset behind unread bytes as the end of the stream.
-
     It forgets a lost transport, since asyncio fails to abort one that it has closed.
     """
 
     def __init__(self, engine: Owner, loop: Loop, endpoint: Endpoint) -> None:
         self._engine = engine
         self._transport: asyncio.Transport | None = None
-        self._duplicate: socket.socket | None = None
-        self._is_over = False
+        self._is_aborted = False
         self._loop = cast("asyncio.AbstractEventLoop", loop)
         self._dialling: asyncio.Task[None] | None = self._loop.create_task(self._dial(endpoint))
 
@@ -244,8 +238,12 @@ class _Link(asyncio.Protocol):
         if self._transport is not None:
             self._transport.write(data)
 
+    def reset(self) -> None:
+        reset_at_close(self._socket())
+        self.abort()
+
     def abort(self) -> None:
-        self._close_duplicate()
+        self._is_aborted = True
         if self._transport is not None:
             self._transport.abort()
         elif self._dialling is not None:
@@ -257,35 +255,16 @@ class _Link(asyncio.Protocol):
         info = self._transport.get_extra_info
         return (info("sockname") or ("", 0))[:2], (info("peername") or ("", 0))[:2]
 
-    def is_sound(self) -> bool:
-        if self._duplicate is None and not self._is_over and (sock := self._socket()) is not None:
-            with suppress(OSError):  # it is closed, or the process has no free descriptor
-                self._duplicate = sock.dup()
-        return self._duplicate is not None and is_sound(self._duplicate)
-
     def fileno(self) -> int:
-        sock = self._duplicate or self._socket()
+        sock = self._socket()
         return -1 if sock is None else sock.fileno()
 
     def disown(self) -> None:
-        self._close_duplicate()
         if (sock := self._socket()) is not None:
             replace_descriptor(sock.fileno())
 
     def _socket(self) -> socket.socket | None:
         return None if self._transport is None else self._transport.get_extra_info("socket")
-
-    def _close_duplicate(self) -> None:
-        self._is_over = True
-        if self._duplicate is not None:
-            self._duplicate.close()
-
-    def _was_reset(self) -> bool:
-        """Whether a reset came before any close by the node; one after it leaves ``EPIPE``."""
-        sock = self._duplicate
-        if sock is None or self._is_over or is_sound(sock):
-            return False
-        return sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) != errno.EPIPE
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
@@ -294,20 +273,21 @@ class _Link(asyncio.Protocol):
         self._engine.on_opened(self)
 
     def data_received(self, data: bytes) -> None:
-        self._engine.on_data(self, data)
+        try:
+            self._engine.on_data(self, data)
+        except Exception:  # uvloop then closes the socket before it calls ``connection_lost``
+            reset_at_close(self._socket())
+            raise
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if not self._is_aborted:  # the event loop closes the socket after this call
+            reset_at_close(self._socket())
         untie(self._transport)
         self._transport = None
-        if exc is None and self._was_reset():
-            exc = ConnectionResetError("the connection was reset")
-        try:
-            if refusal := why_refused(exc):  # TLS 1.3 tells only after the handshake
-                self._engine.on_refused(self, refusal)
-                return
-            self._engine.on_closed(self, str(exc) if exc else CLOSED_BY_NODE, by_node=exc is None)
-        finally:
-            self._close_duplicate()
+        if refusal := why_refused(exc):  # TLS 1.3 tells only after the handshake
+            self._engine.on_refused(self, refusal)
+        else:
+            self._engine.on_closed(self, str(exc) if exc else CLOSED_BY_NODE)
 
     def pause_writing(self) -> None:
         self._engine.on_congested(self, congested=True)

@@ -4,12 +4,15 @@ ZooKeeper closes the connection after an unknown opcode, so the two first recogn
 field that it ignores: the password of a handshake for a new session. The node answers with a
 password that has a fixed prefix, which marks every later handshake of that session too.
 
-    negotiate   int hangupTimeout | string clientHost | int clientPort | string nodeHost
-                | int nodePort | boolean routes
+    negotiate   int 0 | string clientHost | int clientPort | string nodeHost | int nodePort
+                | boolean routes | int hangupTimeout
     reply       int hangupTimeout | long requestMax | long replyMax
                 | layout, or on a single cluster int 0 | byte flags (1: it grants locks)
 
 Both sides ignore further bytes and flags, so that a later release can add some.
+
+Release 0.3.0 has the hang-up timeout in the first field. Its nodes also start that timeout at a
+reset, so they must find 0 there, and grant none.
 
 See docs/reference/sessions.md.
 """
@@ -119,7 +122,7 @@ def encode_negotiate(
 ) -> bytes:
     """The body of a ``negotiate`` request."""
     ends = [encode_buffer(host.encode()) + INT.pack(port) for host, port in (client, node)]
-    return INT.pack(hangup_timeout_ms) + b"".join(ends) + (b"\1" if routes else b"")
+    return INT.pack(0) + b"".join(ends) + bytes([routes]) + INT.pack(hangup_timeout_ms)
 
 
 def parse_negotiate(frame: bytes, at: int = 0) -> Negotiate:
@@ -130,7 +133,10 @@ def parse_negotiate(frame: bytes, at: int = 0) -> Negotiate:
     """
     reader = Reader(frame, at)
     hangup_ms, client, node = reader.int32(), _read_address(reader), _read_address(reader)
-    return Negotiate(hangup_ms, client, node, frame[reader.at : reader.at + 1] == b"\1")
+    routes = reader.at < reader.end and reader.boolean()
+    if reader.end - reader.at >= INT.size:
+        hangup_ms = reader.int32()
+    return Negotiate(hangup_ms, client, node, routes)
 
 
 def _read_address(reader: Reader) -> SocketAddress:

@@ -299,7 +299,7 @@ class ClientService(RequestHandler):
     # ---- other input ---------------------------------------------------------------------------
 
     def client_closed(self, connection: int, by_client: bool = False) -> None:
-        """A connection is gone. Its session stays, unless the client has a hang-up timeout."""
+        """A connection is gone. An orderly close ``by_client`` starts its hang-up timer, if any."""
         client = self._clients.get(connection)
         if client is not None:
             if by_client and client.hangup_timeout_ms and client.session is not None:

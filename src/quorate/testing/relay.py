@@ -14,6 +14,8 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Final
 
+from quorate.transports.closing import was_closed_in_order
+
 HOST: Final = "127.0.0.1"
 _CHUNK_BYTES: Final = 64 << 10
 
@@ -24,7 +26,7 @@ class Link:
     Attributes:
         outer: the socket to the side that dialled.
         inner: the socket to the target.
-        is_dropped: the relay has closed ``outer``.
+        is_dropped: the relay has closed ``outer``, or the side that dialled has reset it.
     """
 
     outer: socket.socket
@@ -166,6 +168,8 @@ class Relay:
                 await self._wait_until_healed(link)
                 with suppress(OSError):  # the other direction reports the end of the sink
                     await self._loop.sock_sendall(sink, chunk)
+        if source is link.outer and not was_closed_in_order(source):
+            link.is_dropped = True  # an orderly close in its place would start a hang-up timer
         await self._wait_until_healed(link)
         if not link.is_dropped:
             with suppress(OSError):

@@ -4,8 +4,6 @@ import gc
 import inspect
 import logging
 import os
-import select
-import socket
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -370,43 +368,6 @@ def test_a_storm_of_signals_loses_and_doubles_nothing(place):
         print(len(list(states)))
     """
     assert run(place, program) == ["True", "True", "True", "True", "2"]
-
-
-@pytest.mark.parametrize("is_reset", [True, False])
-def test_a_reset_that_a_caller_reads_shortens_the_lease(server, is_reset):
-    """The end of the stream does not. The socket reports a reset only once, so it is kept."""
-    ours, theirs = socket.socketpair()
-    host, _, port = server.hosts.rpartition(":")
-    sockets, is_cut = [ours], threading.Event()
-
-    def open_socket():
-        if not sockets:
-            raise ConnectionRefusedError
-        return sockets.pop()
-
-    def relay():
-        with theirs, socket.create_connection((host, int(port))) as node:
-            while True:
-                source = select.select([theirs, node], [], [])[0][0]
-                if source is theirs and is_cut.is_set():
-                    return is_reset or theirs.recv(1 << 16)  # unread bytes make it a reset
-                (node if source is theirs else theirs).sendall(source.recv(1 << 16))
-
-    own = quorate.connect_sync("unused:1", session_timeout_ms=40_000)
-    own._engine.connect_through(open_socket)
-    with ThreadPoolExecutor(1) as pool:
-        pool.submit(relay)
-        with own:
-            hold = own.lock(f"/reset-{is_reset}").acquire()
-            assert own.hangup_timeout_ms == 0
-            # As it would be without a relay, except that only a read finds the reset.
-            own._engine.core.lease.ask_hangup_timeout(500, lambda: True, own._engine.now_ms())
-            lent(own)
-            is_cut.set()
-            with pytest.raises(quorate.TimedOutBefore):
-                own.exists("/", timeout_ms=200)
-            wait_until(lambda: own.state is quorate.State.SUSPENDED, PATIENCE, "the end")
-            assert (hold.sure_for_ms < 500) is is_reset
 
 
 def test_a_child_of_a_fork_without_hooks_does_not_use_the_lane(client, monkeypatch):

@@ -150,9 +150,10 @@ def test_locks_exclude_kazoos_on_the_same_path(blocking, kazoo):
                 ],
             )
         )
-    with blocking.lock("/l", shared=True, note=b"ours"), kazoo.ReadLock("/l", "theirs"):
+    with kazoo.ReadLock("/l", "theirs"), blocking.lock("/l", shared=True, note=b"ours"):
+        assert not kazoo.Lock("/l").acquire(blocking=False)
         assert not kazoo.WriteLock("/l").acquire(blocking=False)
-        assert kazoo.WriteLock("/l").contenders() == ["ours", "theirs"]
+        assert kazoo.WriteLock("/l").contenders() == ["theirs", "ours"]
     with kazoo.WriteLock("/l"):
         assert blocking.lock("/l", shared=True).try_acquire() is None
     counter = kazoo.Counter("/n")

@@ -91,9 +91,8 @@ def test_all_processes_are_dead_before_the_next_holder(start, server, client, fa
         assert (out, "is in doubt" in err) == ("term\n", True)
 
 
-@pytest.mark.parametrize("is_watched", [True, False], ids=["as it is", "mutant"])
-def test_a_reset_stops_the_command_of_a_frozen_wrapper(start, client, is_watched):
-    """The watchdog sees it on its copy of the socket, long before the last deadline."""
+def test_a_reset_leaves_the_lock_with_a_frozen_wrapper(start, client):
+    """The command runs on, and nobody else gets the lock after the hang-up timeout."""
     resetter = """if True:
         import os, runpy, signal, sys
         from quorate.cli.locking import job
@@ -105,27 +104,18 @@ def test_a_reset_stops_the_command_of_a_frozen_wrapper(start, client, is_watched
             os.kill(os.getpid(), signal.SIGSTOP)
             return await renew(self, hold, channel)
         job.Job._renew = renew
-        def blind(*given, words=job.watchdog.command_line, **named):
-            change = "w._Watchdog._heed_resets = lambda self, *_: self._watch([]); w.main()"
-            return [word.replace("w.main()", change) for word in words(*given, **named)]
-        if sys.argv[2] == "False":
-            job.watchdog.command_line = blind
         del sys.argv[: sys.argv.index("lock") - 1]
         runpy.run_module("quorate", run_name="__main__")
     """
-    before = sys.executable, "-c", resetter, str(Path(__file__).parents[2]), str(is_watched)
+    before = sys.executable, "-c", resetter, str(Path(__file__).parents[2])
     process = start("lock --session-timeout 40s /a", "echo $$; exec sleep 60", before)
     pid = int(line(process))
     process.stdin.write(b"\n")
-    if not is_watched:  # the next holder and the command run at once
-        with client.lock("/a", timeout_ms=20_000):
-            assert is_alive(pid)
-        process.kill()
-        return
-    wait_until(lambda: not is_alive(pid), 20, "the watchdog stops the command")
-    assert processes.state(process.pid) == b"T"
-    process.send_signal(signal.SIGCONT)
-    assert finish(process)[0] == 124
+    wait_until(lambda: processes.state(process.pid) == b"T", 20, "the reset")
+    with pytest.raises(quorate.LockBusy):
+        client.lock("/a").acquire(timeout_ms=1_000)
+    assert is_alive(pid)
+    process.kill()
 
 
 def test_processes_left_behind_end_before_the_release(start, client):
@@ -243,7 +233,7 @@ def test_lead_runs_the_command_again_in_each_term(start, server, client):
 
 
 def test_a_deadline_that_moves_closer_only_shortens_the_grace():
-    """After a reset connection, the client gets time to reconnect."""
+    """The command does not stop at once, because the next deadline may be later again."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with ours, theirs:
         now_ms = processes.now_ms()

@@ -19,8 +19,10 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.parametrize("with_tls", [False, True])
-def test_a_stopping_node_resets_no_busy_connection(tmp_path, with_tls):
-    """A reset would end the lease after the hang-up timeout. Here there is no other node."""
+def test_a_stopping_node_resets_no_busy_connection(tmp_path, with_tls, caplog):
+    """A reset can cost replies. The hold lasts, although there is no other node."""
+
+    caplog.set_level("INFO", "quorate")
 
     async def story(node, server, tls):
         async with quorate.connect(server, tls=tls, session_timeout_ms=30_000) as client:
@@ -37,6 +39,7 @@ def test_a_stopping_node_resets_no_busy_connection(tmp_path, with_tls):
             await asyncio.to_thread(cluster.start)
             await calls
             assert (code, is_sure) == (0, True)
+            assert "it closed the connection" in caplog.text
 
     with Cluster(tmp_path, size=1) as cluster:
         node = cluster.nodes[1]

@@ -238,7 +238,7 @@ def test_a_tree_is_imported_from_a_source_that_speaks_tls(
 
 
 def test_the_blocking_client_speaks_tls(tmp_path: Path, authority: DevAuthority) -> None:
-    """By name and with large values. It says why it fails, and a node's death is no reset."""
+    """By name and with large values. It says why it fails, and a hold outlasts its node."""
     pair = authority.client()
     context = ssl.create_default_context(cafile=authority.own.cert)
     context.load_cert_chain(pair.cert, pair.key)

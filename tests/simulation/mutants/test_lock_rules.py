@@ -18,7 +18,6 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import Traffic
-from quorate.client.engine import Engine
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol.jute import Reader, encode_strings
 from quorate.protocol.zookeeper import ErrorCode, OpCode
@@ -27,7 +26,6 @@ from support.mutants import catches
 from support.scripted_contest import (
     HANGUP_MS,
     OTHER,
-    QUORATE,
     TIMEOUT_MS,
     ZOOKEEPER,
     Contest,
@@ -330,8 +328,8 @@ def deletes_a_lost_znode_at_once(patches):
 def test_a_lost_holder_has_time_to_stop_before_its_znode_goes():
     """The session lives on, so the deletion would let the next contender in at once."""
     contest = holding()
-    contest.core.closed("reset", contest.now_ms, by_node=False)
-    contest.pass_time(HANGUP_MS)
+    contest.break_off()
+    contest.pass_time(contest.sure_for_ms)
     contest.resume()
     assert contest.contender.lost
     for is_due in (False, True):
@@ -344,43 +342,11 @@ def test_a_lost_holder_has_time_to_stop_before_its_znode_goes():
 # ---- hang-up timeouts --------------------------------------------------------------------------
 
 
-def waits_for_the_grant_of_a_hangup_timeout(patches):
-    def negotiate(original, self):
-        original(self)
-        self.lease.grant_hangup_timeout(0)
+def shortens_the_hangup_timeout(patches):
+    def start(original, self, session_id, connection, timeout_ms):
+        original(self, session_id, connection, timeout_ms // 2)
 
-    wrap(patches, SessionCore, "_negotiate", negotiate)
-
-
-@catches(waits_for_the_grant_of_a_hangup_timeout)
-def test_a_hangup_timeout_counts_before_it_is_confirmed():
-    """The node may have granted it, and started its timer at the reset that lost the answer."""
-    contest = holding()
-    contest.break_off()
-    contest.accept(password=QUORATE)
-    contest.core.closed("reset", contest.now_ms, by_node=False)
-    assert contest.sure_for_ms < HANGUP_MS
-
-
-def overlooks_the_reset_of_an_abandoned_connection(patches):
-    def on_closed(original, self, link, reason, *, by_node=True):
-        original(self, link, reason, by_node=by_node or link in self._lingering.values())
-
-    wrap(patches, Engine, "on_closed", on_closed)
-
-
-@catches(overlooks_the_reset_of_an_abandoned_connection)
-def test_the_reset_of_an_abandoned_connection_shortens_the_lease():
-    """It owns the session until another does, so its node may have started the timer."""
-    contest, abandoned = holding(), object()
-    while not contest.core.is_lingering:
-        contest.idle(100)
-    assert contest.sure_for_ms > HANGUP_MS
-    engine = Engine(contest.core.settings)
-    engine._lingering, engine._turn = {contest.core: abandoned}, contest.turn
-    engine.now_ms = lambda: contest.now_ms
-    engine.on_closed(abandoned, "reset", by_node=False)
-    assert contest.sure_for_ms < HANGUP_MS
+    wrap(patches, HangupTimers, "start", start)
 
 
 def counts_a_hangup_from_the_last_tick(patches):
@@ -391,7 +357,7 @@ def counts_a_hangup_from_the_last_tick(patches):
     wrap(patches, HangupTimers, "start", start)
 
 
-@catches(counts_a_hangup_from_the_last_tick)
+@catches(counts_a_hangup_from_the_last_tick, shortens_the_hangup_timeout)
 def test_a_hangup_timer_starts_at_the_next_tick():
     """Time from before the hang-up would end the session while its holder is still sure."""
     timers = HangupTimers(1)

@@ -100,18 +100,18 @@ def test_a_read_follows_a_sync_once_a_caller_has_used_another_group():
     assert story[2].opcodes == ["SYNC", "GET_DATA"]
 
 
-def overlooks_a_reset(patches):
+def overlooks_the_end_of_a_lease(patches):
     patches.put(Bypass, "may_have_lost_a_hold", lambda *_: False)
 
 
-@catches(overlooks_a_reset)
+@catches(overlooks_the_end_of_a_lease)
 def test_no_write_bypasses_the_end_of_a_lease_in_another_group():
-    """Whether time ends it, or a reset that the client's thread has not seen yet."""
+    """The client's thread may not have seen that end yet."""
     story = synced()
     holder = story.enter(ContenderCore("/l"))
     grant(story[1])
     bypass = story.client.bypass()
     assert story.client.deadline_ms < holder.until_ms
     assert bypass.core_for(write("/two"), story.now_ms + 500) is story[2].core
-    story[1].core.lease.ask_hangup_timeout(500, lambda: False, story.now_ms)
+    story[1].core.lease.span_ms = 400
     assert bypass.core_for(write("/two"), story.now_ms + 500) is None

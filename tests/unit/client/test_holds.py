@@ -102,26 +102,24 @@ def test_an_answer_that_lay_unread_does_not_revive_a_hold():
     assert not contender.is_sure(story.now_ms)
 
 
-def test_a_holder_leaves_a_node_that_only_answers_pings_without_hanging_up():
+def test_a_holder_leaves_a_node_that_only_answers_pings():
     """While there is still time to reach another."""
     story, contender = holding()
-    while not story.core.is_lingering:
+    while story.core.state is quorate.State.CONNECTED:
         story.pong()
         story.pass_time(10)
         assert contender.sure_for_ms(story.now_ms) > 3_000
     accept(story)
-    assert (story.core.is_lingering, contender.sure_for_ms(story.now_ms)) == (False, 8_100)
+    assert contender.sure_for_ms(story.now_ms) == 8_100
 
 
-@pytest.mark.parametrize(("by_node", "left_ms"), [(True, 8_100), (False, 450)])
-def test_a_reset_may_have_started_the_hangup_timer(by_node, left_ms):
-    """A connection that the node closed has not."""
+def test_a_lost_connection_leaves_the_whole_lease():
+    """The client has not closed it in order, so no hang-up timer runs."""
     story, contender = holding()
-    story.core.closed("gone", story.now_ms, by_node=by_node)
-    assert contender.sure_for_ms(story.now_ms) == left_ms
-    story.core.tick(story.now_ms + left_ms)
+    story.core.closed("gone", story.now_ms)
+    assert contender.sure_for_ms(story.now_ms) == 8_100
+    story.core.tick(story.now_ms + 8_100)
     assert "did not confirm" in contender.lost
-    assert ("hangup_timeout_ms" in contender.lost) != by_node
 
 
 def test_a_lapsed_lease_needs_two_writes_one_after_the_other():

@@ -1,32 +1,25 @@
-"""What a link says of its socket after a reset or a close, on each event loop."""
+"""Orderly closes and resets on real sockets: what a client's links send, and what a node sees."""
 
 import asyncio
-import os
-import resource
+import select
 import socket
 import ssl
-import struct
 import sys
-import threading
-from contextlib import ExitStack
+from contextlib import suppress
+from unittest.mock import MagicMock
 
 import pytest
 
 from quorate.cli.certs.dev_authority import DevAuthority
-from quorate.client import dialling
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.engine import _Link
+from quorate.client.sync.link import SocketLink
+from quorate.transports.closing import reset_at_close, was_closed_in_order
 from support.certificates import client_context
-from support.harness import PATIENCE, wait_until
+from support.harness import PATIENCE
 from support.ports import HOST
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="relies on Linux's loopback")
-
-
-def close(sock, *, is_reset):
-    if is_reset:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    sock.close()
 
 
 @pytest.fixture
@@ -35,30 +28,66 @@ def listener():
         yield sock
 
 
+def wait_for(sock, event):
+    poll = select.poll()
+    poll.register(sock, event)
+    assert poll.poll(PATIENCE * 1000)
+
+
+def ends_with_a_reset(sock):
+    sock.settimeout(PATIENCE)
+    try:
+        while socket.socket.recv(sock, 1 << 16):  # below TLS
+            pass
+    except ConnectionResetError:
+        return True
+    return False
+
+
+@pytest.mark.parametrize("sends", [False, True], ids=["silent", "replying"])
+@pytest.mark.parametrize("is_reset", [False, True], ids=["closed", "reset"])
+def test_a_node_tells_an_orderly_close_from_a_reset(listener, is_reset, sends):
+    """A reply takes the error of a reset away, and causes a reset after an orderly close."""
+    client = socket.create_connection(listener.getsockname())
+    with listener.accept()[0] as node:
+        if is_reset:
+            reset_at_close(client)
+        client.close()
+        wait_for(node, select.POLLIN)
+        if sends:
+            with suppress(ConnectionResetError):
+                node.send(b"reply")
+            wait_for(node, select.POLLHUP)
+        with suppress(ConnectionResetError):
+            assert node.recv(1) == b""
+        assert was_closed_in_order(node) is not is_reset
+
+
 class Owner:
-    """Records how a link ends."""
+    """Fails on any data, and records that its link has opened and ended."""
 
     open_socket = None
 
     def __init__(self, tls):
-        self.tls, self.opened, self.by_node = tls, asyncio.Event(), asyncio.Future()
+        self.tls, self.opened, self.closed = tls, asyncio.Event(), asyncio.Event()
 
     def on_opened(self, _link):
         self.opened.set()
 
     def on_data(self, _link, _data):
-        pass
+        raise RuntimeError("a bug")
 
-    def on_closed(self, _link, _reason, *, by_node=True):
-        self.by_node.set_result(by_node)
+    def on_closed(self, _link, _reason):
+        self.closed.set()
+
+    on_refused = on_closed
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 @pytest.mark.parametrize("has_tls", [False, True], ids=["plain", "tls"])
-@pytest.mark.parametrize("unread", [b"", b"reply"], ids=["idle", "unread"])
-@pytest.mark.parametrize("is_reset", [False, True], ids=["closed", "reset"])
-def test_a_blocked_loop_hides_no_reset(listener, tmp_path, loop, has_tls, unread, is_reset):
-    """The link knows at once, and its report tells a reset from the node's close."""
+@pytest.mark.parametrize("end", ["abort", "reset", "eof", "error"])
+def test_only_an_abort_closes_a_link_in_order(listener, tmp_path, loop, has_tls, end):
+    """After an end of file that the node may not have sent, or an error, the session lives on."""
     new_loop = pytest.importorskip(loop).new_event_loop
     ours = theirs = None
     if has_tls:
@@ -66,57 +95,37 @@ def test_a_blocked_loop_hides_no_reset(listener, tmp_path, loop, has_tls, unread
         ours, theirs = client_context(authority, None), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         pair = authority.node(1)
         theirs.load_cert_chain(pair.cert, pair.key)
+        theirs.num_tickets = 0  # unread bytes would turn any close into a reset
 
     def accept():
         sock = listener.accept()[0]
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return theirs.wrap_socket(sock, server_side=True) if theirs else sock
 
     async def main():
-        owner = Owner(ours)
-        link = _Link(owner, asyncio.get_running_loop(), Endpoint(*listener.getsockname()))
-        node = await asyncio.to_thread(accept)
-        await owner.opened.wait()
-        assert link.is_sound()
-        node.sendall(unread)
-        close(node, is_reset=is_reset)
-        wait_until(lambda: link.is_sound() is not is_reset, PATIENCE, "the kernel knows")
-        assert await owner.by_node is not is_reset
-        assert (link.is_sound(), link.fileno()) == (False, -1)
+        owner, running = Owner(ours), asyncio.get_running_loop()
+        running.set_exception_handler(lambda *_: None)
+        link = _Link(owner, running, Endpoint(*listener.getsockname()))
+        with await asyncio.to_thread(accept) as node:
+            await owner.opened.wait()
+            if end == "eof":
+                socket.socket.shutdown(node, socket.SHUT_WR)
+            elif end == "error":
+                socket.socket.send(node, bytes(64))
+            else:
+                getattr(link, end)()
+            await owner.closed.wait()
+            assert await asyncio.to_thread(ends_with_a_reset, node) is (end != "abort")
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(asyncio.wait_for(main(), PATIENCE))
 
 
-def test_a_high_descriptor_can_be_asked_from_any_thread(listener):
-    """``select`` refuses one above 1024. Asking leaves the error for the reader."""
-    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] <= 2_000:
-        pytest.skip("needs more descriptors")
-    import fcntl
-
-    with socket.create_connection(listener.getsockname()) as low:
-        high = socket.socket(fileno=fcntl.fcntl(low, fcntl.F_DUPFD_CLOEXEC, 1_500))
-    with high:
-        answers = [dialling.is_sound(high)]
-        close(listener.accept()[0], is_reset=True)
-        wait_until(lambda: not dialling.is_sound(high), PATIENCE, "the reset")
-        thread = threading.Thread(target=lambda: answers.append(dialling.is_sound(high)))
-        thread.start()
-        thread.join()
-        assert answers == [True, False]
-        with pytest.raises(ConnectionResetError):
-            high.recv(1)
-
-
-def test_a_reused_descriptor_does_not_answer_for_a_closed_socket(listener):
-    """Another thread may close the socket and open another during the system call."""
-
-    class Overtaken(socket.socket):
-        def getpeername(self):
-            descriptor = self.detach()
-            os.dup2(other.fileno(), descriptor)
-            return stack.enter_context(socket.socket(fileno=descriptor)).getpeername()
-
-    with ExitStack() as stack:
-        other = stack.enter_context(socket.create_connection(listener.getsockname()))
-        assert not dialling.is_sound(Overtaken())
+@pytest.mark.parametrize("end", ["abort", "reset", "eof"])
+def test_only_an_abort_closes_a_blocking_link_in_order(listener, end):
+    """It resets the connection when it leaves a node, and after an end of file."""
+    link = SocketLink(MagicMock(), MagicMock(), Endpoint(*listener.getsockname()))
+    link._adopt(socket.create_connection(listener.getsockname()))
+    with listener.accept()[0] as node:
+        link.lose(None) if end == "eof" else getattr(link, end)()
+        link._dialling._steps.close()
+        assert ends_with_a_reset(node) is (end != "abort")

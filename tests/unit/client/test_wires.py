@@ -16,6 +16,7 @@ from unittest.mock import Mock
 import pytest
 
 from quorate.cli.certs.dev_authority import DevAuthority
+from quorate.client.dialling import CLOSED_BY_NODE
 from quorate.client.sync import wires
 from quorate.client.sync.link import SocketLink
 from quorate.client.sync.wires import Steps, TlsWire
@@ -171,7 +172,8 @@ def test_tickets_are_skipped_and_the_end_is_reported_wherever_a_signal_comes(con
             is_reached = round_trip(ends, b"?", [tickets, reply + end], point, raises=True)
             assert tickets
             assert ends.answered() == REPLY
-            assert [c.kwargs for c in ends.driver.on_closed.mock_calls] == [{"by_node": by_node}]
+            (closing,) = ends.driver.on_closed.mock_calls
+            assert (closing.args[1] == CLOSED_BY_NODE) is by_node
         if not is_reached:
             break
 

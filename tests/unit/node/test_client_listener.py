@@ -217,14 +217,14 @@ async def _ended(reader: asyncio.StreamReader) -> bool:
     ("end", "by_client"),
     [
         ("eof", True),
-        ("reset", True),
+        ("reset", False),
         ("close", False),
         ("abort", False),
         ("close, then reset", False),
     ],
 )
 def test_the_server_learns_who_ended_a_connection(end: str, by_client: bool) -> None:
-    """Only the client's end may start a hang-up timeout."""
+    """Only an orderly close by the client may start a hang-up timeout."""
 
     async def story() -> None:
         server = FakeServer()

@@ -4,6 +4,12 @@ import pytest
 
 from quorate.protocol.extensions import OWN_CLIENT, encode_negotiate, is_own_session, parse_granted
 from quorate.protocol.zookeeper import OpCode, encode_request
+from quorate.service.service import ClientService
+from quorate.service.sessions.expiry import SessionExpiry
+from quorate.service.sessions.hangups import CLOSE_FRAME
+from quorate.tree.tree import Tree
+from support.mutants import catches
+from support.scripted_contest import wrap
 
 CLIENT, NODE = ("10.0.0.1", 0), ("10.0.0.9", 2181)
 
@@ -16,6 +22,11 @@ def negotiate(client, hangup_ms=500, ends=(CLIENT, NODE)):
 
 @pytest.fixture
 def holder(make_cluster, frames):
+    """A client as ``new_holder`` makes it."""
+    return new_holder(make_cluster, frames)
+
+
+def new_holder(make_cluster, frames):
     """A client of node 2 with an ephemeral znode and a hang-up timeout of 500 ms."""
     client = make_cluster(nodes=2).connected(node=2, password=OWN_CLIENT)
     assert negotiate(client).hangup_timeout_ms == 500
@@ -88,17 +99,56 @@ def test_a_connection_that_the_node_ends_starts_no_timer(holder, by_service):
     assert holds_after(holder, 2_000)
 
 
+def closes_a_session_that_came_back(patches):
+    def close(self, passed_ms):
+        for session_id, connection in self.hangups.advance(passed_ms):
+            self._submissions.add_frames(session_id, connection, CLOSE_FRAME)
+
+    def apply(original, self, session_id, owner, frames, *rest):
+        if frames == CLOSE_FRAME and session_id in self.sessions:
+            owner = self.sessions[session_id].owner
+        return original(self, session_id, owner, frames, *rest)
+
+    patches.put(SessionExpiry, "_close_abandoned_sessions", close)
+    wrap(patches, Tree, "apply_frames", apply)
+
+
 @pytest.mark.parametrize("away_ms", [10, 510])
-def test_a_client_that_returns_keeps_its_session(holder, frames, away_ms):
+@catches(closes_a_session_that_came_back)
+def test_a_client_that_returns_keeps_its_session(make_cluster, frames, away_ms):
     """Also if its former node has submitted the close, but that is ordered later."""
+    holder = new_holder(make_cluster, frames)
     holder.hang_up()
     assert holds_after(holder, away_ms)
     holder.cluster.client(1).send(frames.connect(holder.session_id, holder.password))
     assert holds_after(holder, 2_000)
 
 
-def test_time_without_a_leader_does_not_count(holder):
+def counts_hang_up_time_without_a_leader(patches):
+    def tick(original, self, now_ms):
+        if self.availability.unserved_since_ms is not None:
+            self.expiry._close_abandoned_sessions(now_ms - self.now_ms)
+        original(self, now_ms)
+
+    wrap(patches, ClientService, "tick", tick)
+
+
+def test_a_node_of_the_last_release_finds_no_hangup_timeout_in_the_request():
+    """It reads only the first field, and would start its timer at a reset."""
+    assert encode_negotiate(500, CLIENT, NODE).startswith(bytes(4))
+
+
+def test_a_client_of_the_last_release_gets_its_hangup_timeout(holder):
+    """It asks in the first field, and its request ends with ``routes``."""
+    body = (300).to_bytes(4) + encode_negotiate(0, CLIENT, NODE)[4:-4]
+    (reply,) = holder.ask(encode_request(7, OpCode.NEGOTIATE, body))
+    assert parse_granted(reply.body).hangup_timeout_ms == 300
+
+
+@catches(counts_hang_up_time_without_a_leader)
+def test_time_without_a_leader_does_not_count(make_cluster, frames):
     """No client can resume its session then."""
+    holder = new_holder(make_cluster, frames)
     cluster = holder.cluster
     holder.hang_up()
     cluster.service(2).availability.set_serving(False, cluster.now_ms)

@@ -78,11 +78,10 @@ def test_a_call_returns_only_after_the_fault(ensemble, process, fault):
 
 
 def test_a_paused_process_can_be_reset(ensemble, process):
-    """Its socket knows at once, and its event loop when the process resumes."""
-    (link,) = process.links.values()
+    """Its event loop hears of that only when the process resumes."""
     process.strike("pause", ensemble.world.now_us + SECOND)
     assert process.strike("reset", 0)
-    assert (link.is_sound(), process.core.state) == (False, quorate.State.CONNECTED)
+    assert (process.links, process.core.state) == ({}, quorate.State.CONNECTED)
 
 
 def test_an_exception_of_a_program_ends_the_run(ensemble, process):

@@ -20,13 +20,10 @@ from typing import Final, NamedTuple
 from quorate.cli.locking import messages, processes, watchdog
 from quorate.cli.locking.inheritance import SETTABLE, Inheritance
 from quorate.client import Hold
-from quorate.client.core.lease import MARGIN_PARTS
-from quorate.client.core.session import HANGUP_TIMEOUT_MS
 from quorate.errors import QuorateError
 
 MARGIN_MS: Final = 50
 """SIGKILL is sent this long before the hold's deadline."""
-_AFTER_RESET_MS: Final = HANGUP_TIMEOUT_MS - HANGUP_TIMEOUT_MS // MARGIN_PARTS - MARGIN_MS
 _RENEW_SECONDS: Final = 0.05
 _OWN_SIGNALS: Final = {
     *(signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGCONT, signal.SIGCHLD),
@@ -167,9 +164,7 @@ def _given_descriptors() -> list[int]:
 
 def _send_deadline(hold: Hold, channel: socket.socket) -> None:
     if hold.is_sure:  # if this is not sent, the last deadline stays in force
-        now_ms = processes.now_ms()
-        numbers = _deadline_ms(hold), now_ms, _AFTER_RESET_MS
-        messages.send_deadline(channel, numbers, hold.engine.descriptors())
+        messages.send_deadline(channel, _deadline_ms(hold), hold.engine.descriptors())
 
 
 def _deadline_ms(hold: Hold) -> int:

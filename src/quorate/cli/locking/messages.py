@@ -3,12 +3,10 @@
 import os
 import socket
 import struct
-from collections.abc import Sequence
 from contextlib import suppress
 
 DEADLINE = b"d"
-"""To the watchdog: when to send SIGKILL, when the wrapper computed that, and how soon it is due
-after a reset of one of the attached sockets. End of file means: stop the command now."""
+"""To the watchdog: when to send SIGKILL. End of file means: stop the command now."""
 SIGNAL = b"s"
 """Through the watchdog to the bystander: the wrapper got a signal; its number, sender and time."""
 SHARED, ALONE = b"w", b"u"
@@ -28,10 +26,10 @@ def send(channel: int, kind: bytes, first: int, second: int = 0, third: int = 0)
     return False
 
 
-def send_deadline(channel: socket.socket, numbers: Sequence[int], sockets: list[int]) -> None:
+def send_deadline(channel: socket.socket, due_ms: int, sockets: list[int]) -> None:
     """Send ``DEADLINE`` with copies of these descriptors, unless that is impossible now."""
     with suppress(OSError):  # the last deadline stays in force
-        socket.send_fds(channel, [_MESSAGE.pack(DEADLINE, *numbers)], sockets[:_SOCKETS_MAX])
+        socket.send_fds(channel, [_MESSAGE.pack(DEADLINE, due_ms, 0, 0)], sockets[:_SOCKETS_MAX])
 
 
 def receive_with_sockets(

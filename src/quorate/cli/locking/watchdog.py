@@ -5,7 +5,7 @@
 
 The wrapper keeps sending the time until which the lock is certain. The watchdog enforces the last
 one it received, so the command also stops if the wrapper is frozen or killed. Each deadline comes
-with the session's sockets, because a frozen wrapper would miss a reset, which ends the lock sooner.
+with the session's sockets, so that no hang-up timer starts before the watchdog stops the command.
 The command stays in the wrapper's process group and keeps the terminal. The watchdog moves to a
 session of its own, where Ctrl-Z and signals to that group do not reach it.
 
@@ -65,7 +65,6 @@ class _Watchdog:
         self._channel = channel
         self._wrapper = socket.socket(fileno=os.dup(channel))
         self._sockets: list[int] = []  # of the last deadline
-        self._after_reset_ms = 0
         self._deadline_ms = deadline_ms
         self._grace_ms = grace_ms
         self._leaves = leaves
@@ -93,7 +92,6 @@ class _Watchdog:
             self._poll.register(each, select.POLLIN)
         while self._reap():
             events = dict(self._poll.poll(min(self._enforce(), _SLEEP_MS_MAX)))
-            self._heed_resets(events, now_ms())
             if woken in events:
                 os.read(woken, 4096)
             for channel in (self._channel, self._bystander.fileno()):
@@ -144,8 +142,6 @@ class _Watchdog:
     def _enforce(self) -> int:
         """Send the signals that are due; return the milliseconds until the next one."""
         if not self._is_stopping:
-            # A reset connection moves the deadline close until the client has reconnected. That
-            # shortens the grace; it must not stop the command at once.
             self._term_ms = max(self._term_ms, self._deadline_ms - self._grace_ms)
             calm_ms = min(self._term_ms, self._deadline_ms - URGENT_GRACE_MS // 2) - now_ms()
             if not (self._pid or self._bystander_pid):
@@ -180,32 +176,22 @@ class _Watchdog:
         if message is None:
             self._poll.unregister(channel)
             if channel == self._channel:
-                self._watch([])  # so that the node sees the wrapper hang up
+                self._keep([])  # so that the node sees the wrapper hang up
                 self._stop(min(self._grace_ms, URGENT_GRACE_MS))
             return
         kind, value, sender, _ = message
         if kind == messages.DEADLINE:
             self._deadline_ms = min(self._deadline_ms, value) if self._is_stopping else value
-            _, _, computed_ms, self._after_reset_ms = message
-            self._watch(sockets)
-            self._heed_resets(dict(self._poll.poll(0)), computed_ms)
+            self._keep(sockets)
         elif kind == messages.SIGNAL and messages.send(self._bystander.fileno(), *message):
             self._wake_bystander()
         elif self._pid:
             self._pass_on(value, sender, was_shared=kind == messages.SHARED)
 
-    def _watch(self, sockets: list[int]) -> None:
+    def _keep(self, sockets: list[int]) -> None:
         for each in self._sockets:
-            self._poll.unregister(each)
             os.close(each)
         self._sockets = sockets
-        for each in sockets:
-            self._poll.register(each, 0)  # only errors: not data, nor a close by the node
-
-    def _heed_resets(self, events: dict[int, int], sound_ms: int) -> None:
-        if any(each in events for each in self._sockets):
-            self._deadline_ms = min(self._deadline_ms, sound_ms + self._after_reset_ms)
-            self._watch([])
 
     def _wake_bystander(self) -> None:
         """SIGSTOP for the group stops it too."""

@@ -210,7 +210,7 @@ class _Dialling:
     def on_data(self, link: Link, data: bytes) -> None:  # noqa: ARG002
         self._end.on_data(data)
 
-    def on_closed(self, link: Link, reason: str, *, by_node: bool = True) -> None:  # noqa: ARG002
+    def on_closed(self, link: Link, reason: str) -> None:  # noqa: ARG002
         self._end.close(reason)
 
     def on_refused(self, link: Link, reason: str) -> None:  # noqa: ARG002

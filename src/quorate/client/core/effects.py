@@ -65,15 +65,13 @@ class Effects(NamedTuple):
     """What the driver must do, in this order.
 
     Attributes:
-        hang_up: close the current connection, or stop connecting.
+        hang_up: leave the current connection, or stop connecting.
         dial: then connect to this node.
         out: bytes for the connection.
         states: state changes to report.
         woken: inboxes with new items.
         finished: (request, value, error): one of the last two is None.
         changed: participants whose stage has changed.
-        linger: with ``hang_up``: stop using the connection, but keep it open for as long as
-            ``SessionCore.is_lingering``. Closing it would start the node's hang-up timer.
     """
 
     hang_up: bool
@@ -83,4 +81,3 @@ class Effects(NamedTuple):
     woken: list[Inbox[Any]]
     finished: list[tuple[Request[Any], Any, QuorateError | None]]
     changed: list[Participant]
-    linger: bool

@@ -24,50 +24,23 @@ The client cannot see the tick. It assumes that a timeout is at least two ticks,
 enforces unless ``minSessionTimeout`` is lowered, and that the leader pings on time. Behind
 ``observerMasters`` a note waits for two pings, so the timeout must be at least four ticks.
 
-With a hang-up timeout, a node also ends the session soon after its connection was reset. The event
-loop may report that much later, so whoever decides calls ``look``, which asks the socket. A reset
-counts from the last look that found the connection sound. Received bytes prove nothing: they may
-have waited in the kernel since before the reset.
+A hang-up timeout does not shorten the lease. Only an orderly close starts it, and a client that
+leaves a connection while its session lives resets that connection (``Link.reset``).
 
 ``lease_keeper.py`` renews the lease, and ends the holds when it runs out.
 
-Invariant: after ``look(now_ms)``, the service cannot end the session by ``now_ms`` if that is
-before ``until_ms``.
+Invariant: while the process lives, the service cannot end the session before ``until_ms``.
 """
 
 from collections import deque
-from collections.abc import Callable
 from typing import Final
 
 MARGIN_PARTS: Final = 10
 """The lease ends ``timeout / MARGIN_PARTS`` early, for clock drift and a holder's clean-up."""
 
-LOOKS_MIN: Final = 5
-"""How often per hang-up timeout an idle holder looks at its socket; a reset costs one interval."""
+LEASE_ENDED: Final = "the service did not confirm the session in time"
 
-_LOOKS_MAX: Final = 50  # a look is a system call, and a cache asks at every read
 _NOTES_PER_TIMEOUT: Final = 32
-
-
-class _Connection:
-    """A connection whose reset would start the node's hang-up timer.
-
-    Any thread may look at it. One that is slow changes only this object, not that of a successor.
-
-    Attributes:
-        is_sound: asks the socket whether it is still free of a reset.
-        timeout_ms: the hang-up timeout.
-        sound_ms: there was no reset before this time.
-        due_ms: when the lease ends because of a reset; None if none is known.
-    """
-
-    def __init__(self, is_sound: Callable[[], bool], timeout_ms: int, sound_ms: int) -> None:
-        self.is_sound, self.timeout_ms, self.sound_ms = is_sound, timeout_ms, sound_ms
-        self.due_ms: int | None = None
-
-    def note_reset(self) -> None:
-        if self.due_ms is None:
-            self.due_ms = self.sound_ms + _without_margin(self.timeout_ms)
 
 
 class _Reports:
@@ -127,39 +100,16 @@ class Lease:
 
     def __init__(self) -> None:
         self.proved_ms = self.span_ms = self.hangup_timeout_ms = 0
-        self._connection: _Connection | None = None
         self._lapsed_ms: int | None = None  # when a proof arrived too late; None once confirmed
         self._reports: _Reports | None = None  # on ZooKeeper
 
     @property
     def until_ms(self) -> int:
-        """When the lease ends unless it is renewed, as of the last ``look``."""
-        until_ms, connection = self.proved_ms + self.span_ms, self._connection
-        due_ms = None if connection is None else connection.due_ms
-        return until_ms if due_ms is None else min(until_ms, due_ms)
-
-    @property
-    def why_ended(self) -> str:
-        """What a holder is told when ``until_ms`` has passed."""
-        reason = "the service did not confirm the session in time"
-        if self.until_ms < self.proved_ms + self.span_ms:
-            reason += " after the connection was reset; see hangup_timeout_ms"
-        return reason
-
-    def look(self, now_ms: int) -> None:
-        """Bring ``until_ms`` up to date with the socket. Read the clock first. Thread-safe."""
-        connection = self._connection
-        if connection is None or connection.due_ms is not None:
-            return
-        if now_ms - connection.sound_ms >= connection.timeout_ms // _LOOKS_MAX:
-            if connection.is_sound():
-                connection.sound_ms = now_ms
-            else:
-                connection.note_reset()
+        """When the lease ends unless it is renewed."""
+        return self.proved_ms + self.span_ms
 
     def left_ms(self, now_ms: int) -> int:
         """How long the lease lasts unless it is renewed; not positive if it has ended."""
-        self.look(now_ms)
         return self.until_ms - now_ms
 
     @property
@@ -186,7 +136,7 @@ class Lease:
         if not is_quorate:
             self._reports = _Reports(sent_ms if is_new else -timeout_ms, sent_ms, timeout_ms)
         self.span_ms = span_ms
-        self.hangup_timeout_ms, self._connection = 0, None
+        self.hangup_timeout_ms = 0
         if is_new:
             self._lapsed_ms = None
 
@@ -211,35 +161,9 @@ class Lease:
             self._lapsed_ms = None
         self.proved_ms = max(self.proved_ms, sent_ms)
 
-    def ask_hangup_timeout(
-        self, timeout_ms: int, is_sound: Callable[[], bool], now_ms: int
-    ) -> None:
-        """Record the hang-up timeout that the client is about to ask for."""
-        self.hangup_timeout_ms = timeout_ms
-        self._connection = _Connection(is_sound, timeout_ms, now_ms) if timeout_ms else None
-
-    def grant_hangup_timeout(self, timeout_ms: int) -> None:
-        """Record the node's answer: the timeout that was asked for, or 0."""
-        self.hangup_timeout_ms = timeout_ms
-        if not timeout_ms:
-            self._connection = None
-
-    def was_sound(self, sent_ms: int) -> None:
-        """Record that the connection has carried a request that was sent then, and its reply."""
-        if (connection := self._connection) is not None:
-            connection.sound_ms = max(connection.sound_ms, sent_ms)
-
-    def closed(self, *, by_node: bool) -> None:
-        """Record the end of the session's connection. A node that closes it starts no timer."""
-        if by_node:
-            self._connection = None
-        elif self._connection is not None:
-            self._connection.note_reset()
-
     def end(self) -> None:
         """Record that the session is over."""
         self.span_ms = self.hangup_timeout_ms = 0
-        self._connection = None
 
 
 def _without_margin(timeout_ms: int) -> int:

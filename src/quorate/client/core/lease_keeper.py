@@ -6,6 +6,7 @@ Invariant: a hold that outlasts the lease is lost before any later reply can ren
 from functools import partial
 from typing import Any
 
+from quorate.client.core.lease import LEASE_ENDED
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.requests import Request, internal
@@ -41,7 +42,7 @@ class LeaseKeeper:
     def check_lease(self) -> None:
         """End all holds if the lease has run out."""
         if self.holders and self._core.lease.left_ms(self._core.now_ms) <= 0:
-            self.end_holds(self._core.lease.why_ended)
+            self.end_holds(LEASE_ENDED)
             if self._core.sibling is not None:
                 self._core.sibling.report_loss()
 

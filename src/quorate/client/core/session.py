@@ -7,13 +7,11 @@ driver reports events and the time, and performs the effects that ``take`` retur
 
 Invariants:
     * there is at most one connection or connection attempt in use
-    * a connection with a hang-up timeout stays open until another one owns the session
     * on a new connection, credentials, watches and in-doubt probes precede all other requests
     * an idle client pings after a third of its timeout, and leaves a silent node after two thirds
     * closing ends the session only when the work under its holds has ended, or a lease later
 """
 
-from collections.abc import Callable
 from functools import partial
 from itertools import count
 from typing import Any, Final
@@ -67,10 +65,6 @@ _NEEDS_TLS: Final = (
 _READY: Final = Phase.READY
 
 
-def _never_reset() -> bool:
-    return True
-
-
 class SessionCore(SessionState):
     """One session of a client, across all its connections, and its successors after an expiry.
 
@@ -84,7 +78,6 @@ class SessionCore(SessionState):
         participants: the locks and other recipes in progress.
         made_paths: the paths of recipes that this client has to remove.
         call_tokens: yields a unique number for each call of a replicated object.
-        is_lingering: an abandoned connection must stay open (``Effects.linger``).
     """
 
     def __init__(self, settings: SessionSettings, rng: Rng, now_ms: int) -> None:
@@ -108,13 +101,11 @@ class SessionCore(SessionState):
             self, self.traffic, self.one_shots, self.lease_keeper, self.submit
         )
         self.made_paths = self.participants.made_paths
-        self.is_lingering = False
         self.call_tokens = count(1)
         self._awaits_close = False  # ``wind_down`` has run, and ``close`` not yet
         self._is_new_session = False  # the latest handshake created the session
         self._hangup_timeout_ms = settings.hangup_timeout_ms
         self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
-        self._is_sound: Callable[[], bool] = _never_reset
         self._hosts = HostSelector(settings.endpoints, rng)
         self._phase = Phase.BACKOFF
         self._phase_due_ms = now_ms  # end of the backoff or of the connection attempt
@@ -125,7 +116,7 @@ class SessionCore(SessionState):
         self._knows_limits = False  # the node's size limits; queued requests wait for them
         self._frames = Frames()
         self._closing_due_ms: int | None = None  # the deadline for the reply to closeSession
-        self._hang_up = self._linger = False
+        self._hang_up = False
         self._dial: Endpoint | None = None
         self._states: list[State] = []
         self._login, self._refusals = settings.login, Refusals()
@@ -145,8 +136,6 @@ class SessionCore(SessionState):
             self.traffic.finish(request, None, error)
         else:
             if self.lease_keeper.holders:
-                # If the node has closed the connection, this request will cause a reset.
-                self.lease.look(now_ms)
                 request.is_bound = True
                 if request.origin is Origin.CALLER:
                     self.participants.before_request(request)
@@ -253,16 +242,11 @@ class SessionCore(SessionState):
         """Replace the connection; the node forgets the requests that it has not answered."""
         self._drop(reason, retry_same_node=True)
 
-    def opened(
-        self,
-        now_ms: int,
-        ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS,
-        is_sound: Callable[[], bool] = _never_reset,
-    ) -> None:
-        """Start the handshake on a new connection. The driver's ``Link`` explains the arguments."""
+    def opened(self, now_ms: int, ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS) -> None:
+        """Start the handshake on a new connection. ``ends`` are its local and remote address."""
         assert self._phase is Phase.DIALLING and self.traffic.oldest_sent is None
         self.now_ms = self._handshake_ms = now_ms
-        self._phase, self._ends, self._is_sound = Phase.HANDSHAKING, ends, is_sound
+        self._phase, self._ends = Phase.HANDSHAKING, ends
         if self.sibling is not None:
             self.sibling.touch()
         # Resume with the granted timeout, so that a handshake whose reply is lost keeps it.
@@ -276,16 +260,11 @@ class SessionCore(SessionState):
             else encode_connect(self._seen_zxid, timeout_ms, self.session.id, self.password)
         )
 
-    def closed(self, reason: str, now_ms: int, *, by_node: bool = True) -> None:
-        """Handle a closed connection or a failed attempt.
-
-        Only a plain EOF counts as ``by_node``: a firewall may have sent its reset to both ends.
-        """
+    def closed(self, reason: str, now_ms: int) -> None:
+        """Handle a closed connection or a failed attempt."""
         self.now_ms = now_ms
         if self.sibling is not None:
             self.sibling.touch()
-        if self._phase is _READY:
-            self.lease.closed(by_node=by_node)
         if self._phase not in (Phase.BACKOFF, Phase.OVER):
             self._on_disconnect(reason)
             self._judge(None)
@@ -293,7 +272,7 @@ class SessionCore(SessionState):
     def refused(self, reason: str, now_ms: int) -> None:
         """Handle a connection that TLS has ended because of either side's certificate."""
         if self._phase not in (Phase.DIALLING, Phase.HANDSHAKING):
-            self.closed(reason, now_ms, by_node=False)
+            self.closed(reason, now_ms)
             return
         self.now_ms = now_ms
         if self.sibling is not None:
@@ -455,9 +434,8 @@ class SessionCore(SessionState):
             watching.woken,
             traffic.finished,
             changed,
-            self._linger,
         )
-        self._hang_up, self._linger, self._dial = False, False, None
+        self._hang_up, self._dial = False, None
         traffic.finished, watching.woken, self._states = [], [], []
         return tuple.__new__(Effects, effects)  # in half the time of the constructor
 
@@ -481,8 +459,6 @@ class SessionCore(SessionState):
         if self._phase is Phase.OVER:
             return
         self._hang_up = True
-        if self._phase is _READY and self.lease.hangup_timeout_ms:
-            self._linger = self.is_lingering = True
         self._on_disconnect(reason)
         if retry_same_node:
             self._hosts.stay()
@@ -573,7 +549,6 @@ class SessionCore(SessionState):
         self._phase = Phase.OVER
         self.is_closing = self._hang_up = True
         self._dial = self._work_due_ms = None
-        self.is_lingering = False
         self.participants.end(self.failure or ClientClosed("the client was closed"))
         self.traffic.end(self.failure)
         self.watching.end(self.failure)
@@ -633,7 +608,6 @@ class SessionCore(SessionState):
     def _on_handshake(self, frame: bytes) -> None:
         timeout_ms, session_id, password = parse_connected(frame)
         self._failed_handshakes = 0
-        self.is_lingering = False
         known = self.session.id
         if known and session_id != known:  # expired; some services silently start a new one
             self._forget_session()
@@ -743,10 +717,7 @@ class SessionCore(SessionState):
 
     def _negotiate(self) -> None:
         """Ask for the hang-up timeout, which may be in force even if the reply never comes."""
-        asked_ms = self._hangup_timeout_ms or 0
-        if asked_ms and not self._is_sound():  # also if the link cannot tell
-            asked_ms = 0
-        self.lease.ask_hangup_timeout(asked_ms, self._is_sound, self.now_ms)
+        asked_ms = self.lease.hangup_timeout_ms = self._hangup_timeout_ms or 0
         request = requests.negotiate(asked_ms, self._ends)
         self._pending_replies += 1
         self.traffic.send(internal(request, partial(self._on_negotiated, asked_ms)))
@@ -757,7 +728,7 @@ class SessionCore(SessionState):
         self._on_layout(granted.layout)
         self.grants_locks = granted.grants_locks
         if asked_ms:
-            self.lease.grant_hangup_timeout(granted.hangup_timeout_ms)
+            self.lease.hangup_timeout_ms = granted.hangup_timeout_ms
         self.traffic.request_bytes_max = granted.request_bytes_max
         # The reply to a transaction can be three and a half times as long as the request.
         self._frames.size_bytes_max = max(

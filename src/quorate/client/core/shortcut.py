@@ -164,7 +164,6 @@ class Shortcut:
         if at.proof is not None:
             core.lease.prove(*at.proof)
         core.lease.note(at.sent_ms, at.heard_ms)
-        core.lease.was_sound(at.sent_ms)
         core.note_exchange(at.sent_ms, at.heard_ms)
         for contender in at.holds:
             contender.resume()

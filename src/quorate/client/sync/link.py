@@ -1,7 +1,6 @@
 """One connection of the blocking client: a non-blocking socket on its ``LoopThread``.
 
-TLS runs on buffers in memory. On a socket, OpenSSL reports a reset as the end of the stream, and
-the lease depends on the difference (``SessionCore.closed``).
+TLS runs on buffers in memory, so that a calling thread can take the connection over (``wires.py``).
 """
 
 import os
@@ -20,7 +19,6 @@ from quorate.client.dialling import (
     NO_ADDRESS,
     SrvName,
     error_text,
-    is_sound,
     literal_address,
     replace_descriptor,
     shuffled_addresses,
@@ -31,6 +29,7 @@ from quorate.client.sync.wires import Progress, TlsWire, Wire
 from quorate.errors import QuorateError
 from quorate.platforms import IS_POSIX
 from quorate.protocol.extensions import SocketAddress
+from quorate.transports.closing import reset_at_close
 from quorate.transports.failures import CLOSED_IN_HANDSHAKE
 from quorate.transports.reading import READ_BYTES
 
@@ -55,7 +54,7 @@ class SocketLink:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._unsent = bytearray()
         self._held = bytearray()  # not encrypted yet: TLS waits for a proxy's handshake messages
-        self._is_plain = self._is_congested = self._is_closed_by_node = False
+        self._is_plain = self._is_congested = False
         self._dialling = Task(loop, self._dial(endpoint))
         loop.call_soon(self._dialling.step)
 
@@ -70,7 +69,7 @@ class SocketLink:
         if progress.error is None:
             self._send(progress.unsent + self._outgoing.read())
         else:
-            self.abort()  # how much was written may be unknown
+            self.reset()  # how much was written may be unknown
 
     def resume_reading(self, progress: Progress) -> None:
         """Report to the driver what a calling thread has received."""
@@ -105,10 +104,10 @@ class SocketLink:
         assert self._socket is not None
         return _address(self._socket.getsockname), _address(self._socket.getpeername)
 
-    def is_sound(self) -> bool:
-        """Ask the socket whether it is still free of a reset. Thread-safe."""
-        sock = self._socket
-        return (sock is not None and is_sound(sock)) or self._is_closed_by_node
+    def reset(self) -> None:
+        """Abort with a TCP reset."""
+        reset_at_close(self._socket)
+        self.abort()
 
     def fileno(self) -> int:
         """The socket's descriptor; -1 without one."""
@@ -293,16 +292,17 @@ class SocketLink:
 
     def lose(self, error: OSError | None) -> None:
         """Close the socket and tell the driver why: ``error``, or None if the node closed it."""
-        self._is_closed_by_node = error is None and self._socket is not None
+        reset_at_close(self._socket)
         self._close()
         if refusal := why_refused(error):  # TLS 1.3 tells only after the handshake
             self._driver.on_refused(self, refusal)
             return
         reason = CLOSED_BY_NODE if error is None else str(error)
-        self._driver.on_closed(self, reason, by_node=error is None)
+        self._driver.on_closed(self, reason)
 
     def _lose_soon(self, error: OSError) -> None:
         """Close after a failed write; the driver hears of it once its call has returned."""
+        reset_at_close(self._socket)
         self._close()  # a read would now find only the end of the stream
         self._loop.call_soon(partial(self.lose, error))
 

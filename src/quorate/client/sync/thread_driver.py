@@ -84,7 +84,7 @@ class ThreadDriver(Driver):
         if self.front.state is not State.CLOSED:
             self._thread.call_soon(self._fail)
             self._thread.run_ready()
-        for link in self._open_links():
+        for link in self._links.values():
             link.abort()
 
     def _fail(self) -> None:

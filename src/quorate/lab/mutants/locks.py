@@ -12,7 +12,6 @@ from contextlib import suppress
 from typing import Any
 
 from quorate.client.core import lease, requests
-from quorate.client.core.lease import Lease
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.participants import Participants
@@ -21,6 +20,7 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Participant, Stage, Steps
 from quorate.client.core.recipes.parties import PartyCore
 from quorate.client.core.session import SessionCore
+from quorate.client.driver import Driver, Link
 from quorate.client.errors import SessionExpired
 from quorate.client.values import EventKind
 from quorate.errors import QuorateError
@@ -30,9 +30,9 @@ from quorate.protocol.recipe_layout import EXCLUSIVE, PARTY, SHARED, Place, mark
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
 from quorate.service import rare_requests
 from quorate.service.client import Client
-from quorate.service.sessions.expiry import SessionExpiry
-from quorate.service.sessions.hangups import CLOSE_FRAME, HangupTimers
-from quorate.tree.tree import Tree
+from quorate.service.service import ClientService
+from quorate.service.sessions.hangups import HangupTimers
+from quorate.tree import multi, writes
 
 GROUP = Group("locks", workload="locks", faults=("none",))
 
@@ -40,6 +40,10 @@ GROUP = Group("locks", workload="locks", faults=("none",))
 _LOCKS = "documentation: locks"
 _SESSIONS = "documentation: sessions"
 _FOR_EVER_MS = 3_600_000
+
+
+def _never(*_arguments: object) -> bool:
+    return False
 
 
 def _no_steps(*_arguments: object) -> Steps[None]:
@@ -104,13 +108,11 @@ def waits_for_foreign_znodes(
         yield None
 
 
-@GROUP.mutant(Participant, "on_event", _LOCKS)
-def waits_without_watching_itself(
-    original: Any, self: Participant, kind: EventKind, name: str
-) -> None:
+@GROUP.mutant(ContenderCore, "_on_broken", _LOCKS)
+def waits_without_watching_itself(original: Any, self: ContenderCore) -> None:
     """A waiter watches its own znode, and queues again if that is deleted."""
-    if name != self._name or self.stage is not Stage.WAITING:
-        original(self, kind, name)
+    if self.was_granted:
+        original(self)
 
 
 @GROUP.mutant(Participant, "on_event", _LOCKS)
@@ -123,15 +125,34 @@ def sleeps_through_missed_events(
 
 
 @GROUP.mutant(
-    Participant,
-    "on_event",
+    ContenderCore,
+    "_on_broken",
     _LOCKS,
     also=[replacing(ContenderCore, "is_refuted_by", lambda _self, _error: False)],
 )
-def holds_without_a_znode(original: Any, self: Participant, kind: EventKind, name: str) -> None:
+def holds_without_a_znode(original: Any, self: ContenderCore) -> None:
     """A hold ends when its znode is deleted."""
-    if self.stage is not Stage.HOLDING:
-        original(self, kind, name)
+    if not self.was_granted:
+        original(self)
+
+
+@GROUP.mutant(writes, "is_breakable", _LOCKS, also=[replacing(multi, "is_breakable", _never)])
+def removes_a_living_holders_znode(*_: object) -> bool:
+    """A delete that is not a contender's release leaves its znode in the queue."""
+    return False
+
+
+@GROUP.mutant(ContenderCore, "_delete_own", _LOCKS)
+def leaves_a_broken_hold_at_once(original: Any, self: ContenderCore) -> Steps[None]:
+    """A holder whose znode was deleted keeps the lock closed until its work has ended."""
+    is_deposed = self.lost == "its znode was deleted"
+    yield from Participant._delete_own(self) if is_deposed else original(self)
+
+
+@GROUP.mutant(writes, "BROKEN", _LOCKS)
+def passes_the_check_of_a_broken_znode(original: int) -> int:
+    """A check of a znode that somebody has deleted fails, although the znode is still there."""
+    return original - 1
 
 
 @GROUP.mutant(participant, "TRANSIENT", _LOCKS)
@@ -300,34 +321,18 @@ def leaves_no_margin_for_drift(timeout_ms: int) -> int:
 # ---- hang-up timeouts ----------------------------------------------------------------------------
 
 
-@GROUP.mutant(Lease, "closed", _SESSIONS)
-def keeps_its_lease_after_a_reset(original: Any, self: Lease, **_: bool) -> None:
-    """After a reset, the lease lasts no longer than the hang-up timeout."""
-    original(self, by_node=True)
+@GROUP.mutant(ClientService, "client_closed", _SESSIONS)
+def takes_a_reset_for_a_hang_up(
+    original: Any, self: ClientService, connection: int, *_: bool
+) -> None:
+    """Only an orderly close starts the hang-up timer: a reset may have reached the node alone."""
+    original(self, connection, True)
 
 
-@GROUP.mutant(Lease, "look", _SESSIONS)
-def waits_to_be_told_of_a_reset(self: Lease, now_ms: int) -> None:
-    """A holder asks its socket whenever it acts, because its event loop may be held up."""
-    self.was_sound(now_ms)
-
-
-@GROUP.mutant(Lease, "look", _SESSIONS)
-def counts_a_reset_from_its_discovery(original: Any, self: Lease, now_ms: int) -> None:
-    """A reset counts from when the connection was last seen sound."""
-    if self._connection is not None and not self._connection.is_sound():
-        self.was_sound(now_ms)
-        self.closed(by_node=False)
-    original(self, now_ms)
-
-
-@GROUP.mutant(SessionCore, "take", _SESSIONS)
-def hangs_up_before_it_reconnects(original: Any, self: SessionCore) -> Any:
-    """A client keeps an abandoned connection open until another one owns the session."""
-    effects = original(self)
-    if effects.linger:
-        self.lease.closed(by_node=True)  # or the closed socket would end the hold in time
-    return effects._replace(linger=False)
+@GROUP.mutant(Driver, "_leave", _SESSIONS)
+def hangs_up_before_it_reconnects(_self: Driver, link: Link, **_: bool) -> None:
+    """A client resets a connection that it abandons while its session lives."""
+    link.abort()
 
 
 @GROUP.mutant(HangupTimers, "start", _SESSIONS)
@@ -335,38 +340,10 @@ def ignores_hang_ups(*_: Any) -> None:
     """A node ends the session of a client that hung up and did not return."""
 
 
-@GROUP.mutant(HangupTimers, "start", _SESSIONS)
-def shortens_the_hang_up_timeout(
-    original: Any, self: HangupTimers, session_id: int, connection: int, timeout_ms: int
-) -> None:
-    """A node waits for the whole hang-up timeout."""
-    original(self, session_id, connection, timeout_ms // 2)
-
-
 @GROUP.mutant(rare_requests, "grant_hangup_ms", _SESSIONS)
 def trusts_hang_ups_of_proxies(_client: Client, asked: Any) -> Any:
     """A node grants a hang-up timeout only if both ends see the same addresses."""
     return asked.hangup_timeout_ms
-
-
-def _apply(
-    original: Any, self: Tree, session_id: int, owner: Any, frames: bytes, *rest: Any
-) -> Any:
-    if frames == CLOSE_FRAME and session_id in self.sessions:
-        owner = self.sessions[session_id].owner
-    return original(self, session_id, owner, frames, *rest)
-
-
-@GROUP.mutant(
-    SessionExpiry,
-    "_close_abandoned_sessions",
-    _SESSIONS,
-    also=[replacing(Tree, "apply_frames", _apply)],
-)
-def closes_a_session_that_came_back(self: SessionExpiry, passed_ms: int) -> None:
-    """A hang-up ends the session only if no other connection has resumed it."""
-    for session_id, connection in self.hangups.advance(passed_ms):
-        self._submissions.add_frames(session_id, connection, CLOSE_FRAME)
 
 
 # ---- barriers ------------------------------------------------------------------------------------

@@ -30,7 +30,6 @@ class Exemption(Enum):
     )
     REVERTED_CLUSTER = "no volume is reverted if the others could not repair its node"
     EARLY_CLONE = "a clone of a running node reaches no peer that lacks a link from the original"
-    DELETED_HOLDER = "a holder whose znode another client deletes may overlap with the next"
     DRIFTING_CLOCKS = "a duration on the log's time may be short by the drift of a clock"
     WRONG_DATES = "a job may run early or twice while the nodes' clocks are set wrong"
     DESTROYED_RECORD = "a job may run twice after an operator has changed its record"

@@ -24,6 +24,7 @@ from quorate.node.security.identity import certified_subject
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.service.controls import ClientCertified, ClientCongested, ClientRefused
 from quorate.service.server import CoordinationServer
+from quorate.transports.closing import was_closed_in_order
 from quorate.transports.failures import NO_TLS_HERE, TLS_RECORD
 from quorate.transports.write_now import descriptor_of, queued_bytes, write_one
 
@@ -33,8 +34,6 @@ _HALF_CLOSED_SECONDS: Final = 0.5
 _ALONE_CHUNKS: Final = 3
 """A client that sent this many chunks in a row is alone: waiting for others would gain nothing."""
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
-_RESET: Final = (ConnectionResetError, BrokenPipeError)
-"""Errors that the client's end causes. After a timeout the client may be alive and unaware."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,18 +255,17 @@ class ClientConnection(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Handle a half-close: the client may still expect replies (``echo ruok | nc``)."""
-        self._has_hung_up |= not self._is_closed_here
+        if not self._is_closed_here:
+            self._has_hung_up = was_closed_in_order(self.transport.get_extra_info("socket"))
         if not self.conn or self._is_half_closed:
             return False
         self._listener.end_after_turn(self)
         return True
 
-    def connection_lost(self, exc: Exception | None) -> None:
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
         """The connection is gone, for whatever reason."""
         if self._linger is not None:  # asyncio fails to abort a transport that it has closed
             self._linger.cancel()
-        if isinstance(exc, _RESET):
-            self._has_hung_up |= not self._is_closed_here
         if self.conn:
             self.deliver_ping()
             self._listener.forget(self, self._host)
@@ -309,8 +307,8 @@ class ClientConnection(asyncio.Protocol):
     def half_close(self) -> None:
         """Send the output and an EOF, and discard input until the client closes too.
 
-        Closing a socket with an unread request would reset the connection. The client would then
-        have to assume that its hang-up timeout runs, and could lose its holds.
+        Closing a socket with an unread request would reset the connection. That can cost the
+        output, and a client of release 0.3.0 its holds.
         """
         self._is_closed_here = self._is_half_closed = True
         transport = self.transport

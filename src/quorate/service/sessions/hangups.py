@@ -1,12 +1,13 @@
 """Hang-up timeouts: end a session soon after its client has closed the connection.
 
-The kernel closes the sockets of a process that dies, whereas a living client reconnects within
-milliseconds. The node that had the connection waits for the negotiated time, then submits
+The kernel closes the sockets of a process that dies. A reset proves nothing: any device on the way
+can send one, also to the node alone, and a living client leaves a connection with one. After an
+orderly close, the node that had the connection waits for the negotiated time, then submits
 ``closeSession`` in the name of that connection. Apply refuses it if the session has been attached
 elsewhere by then, so nothing here is replicated, and every release can apply the result.
 
 Invariants:
-    * a timer starts only if the client ended the connection, and never fires early
+    * a timer starts only if the client closed the connection in order, and never fires early
     * a lost timer is harmless: the session then ends by its ordinary timeout
 """
 

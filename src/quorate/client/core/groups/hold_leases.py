@@ -10,6 +10,7 @@ Invariant: a hold ends with its own lease, and with its session's unless it wait
 from functools import partial
 from typing import Any, Final
 
+from quorate.client.core.lease import LEASE_ENDED
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import RETRY_MS
@@ -74,7 +75,7 @@ class HoldLeases(LeaseKeeper):
         ):
             return
         for holder in [each for each in self.holders if core.now_ms >= each.until_ms]:
-            holder.lose(core.lease.why_ended)
+            holder.lose(LEASE_ENDED)
             assert core.sibling is not None
             core.sibling.report_loss()
 

@@ -38,7 +38,7 @@ from quorate.protocol.groups import signed
 from quorate.protocol.shards import ShardMap
 
 _CLOSED: Final = State.CLOSED
-_NO_EFFECTS: Final = Effects(False, None, b"", [], [], [], [], False)
+_NO_EFFECTS: Final = Effects(False, None, b"", [], [], [], [])
 
 
 class Router:
@@ -328,7 +328,7 @@ class Router:
 
     def _take_from(self, core: SessionCore) -> Effects:
         core.now_ms = self._sessions.now_ms
-        hang_up, dial, out, states, woken, finished, changed, linger = core.take()
+        hang_up, dial, out, states, woken, finished, changed = core.take()
         if (due_ms := core.deadline_ms) is None:
             self._deadlines.pop(core, None)
         else:
@@ -349,7 +349,7 @@ class Router:
             woken = self._watches.wake(woken)
         if finished:
             finished = self._dispatch.filter_results(finished)
-        effects = (hang_up, dial, out, states, woken, finished, changed, linger)
+        effects = (hang_up, dial, out, states, woken, finished, changed)
         return tuple.__new__(Effects, effects)
 
     def _on_states(self, core: SessionCore, states: list[State]) -> list[State]:

@@ -125,7 +125,6 @@ class ContenderCore(Participant):
         if not self.was_granted:
             return 0
         core = self.core  # the stage is read last: another thread may be asking
-        core.lease.look(now_ms)
         left_ms = (core.lease.until_ms if core.sibling is None else self.until_ms) - now_ms
         return max(left_ms, 0) if self.stage is Stage.HOLDING else 0
 

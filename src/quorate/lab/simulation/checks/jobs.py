@@ -173,21 +173,14 @@ class JobChecker:
 
     @safety("documentation: jobs")
     def no_two_runs_overlap(self, work: Work) -> str | None:
-        """A run begins beside another only if that has lost its session and lasts unusually long.
-
-        An operator who deletes the leader's znode has the same effect as a lost session.
-        """
+        """A run begins beside another only if that has lost its session and is unusually long."""
         usual_ms = self.record.usual_ms if self.record and not self._is_tampered else 0
         for other in self.works:
             if other.has_failed is not None or other.process.died_us is not None:
                 continue
             if other.job is work.job:
                 return f"{work} begins beside {other}, in the same process"
-            is_late = work.claim.term.fence < other.claim.term.fence
-            if Exemption.DELETED_HOLDER.excuses(is_late and work.claim.term.path in self.deposed):
-                continue  # the reply to its claim was on its way when its successor began
-            is_deposed = Exemption.DELETED_HOLDER.excuses(other.claim.term.path in self.deposed)
-            if other.session in self._sessions and not is_deposed:
+            if other.session in self._sessions:
                 return f"{work} begins beside {other}, whose session lives"
             lasted_ms = self._world.now_ms + WALL_ORIGIN_MS - other.claim.occurrence.started_ms
             if other is self.works[-1] and self.are_clocks_equal and lasted_ms < usual_ms:

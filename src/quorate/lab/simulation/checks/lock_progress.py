@@ -67,6 +67,7 @@ class LockProgressChecker:
         for attempt in attempts:
             if attempt.contender.stage is Stage.WAITING:
                 self.waiters_get_their_turn(attempt)
+                self.deposed_waiters_queue_again(attempt)
             elif attempt.contender.stage is Stage.HOLDING:
                 self.deposed_holders_are_told(attempt)
         for party in parties:
@@ -198,6 +199,14 @@ class LockProgressChecker:
         if attempt.contender.path not in self._locks.broken:
             return None
         return self._overdue(attempt.note, attempt, "has held with a broken znode")
+
+    @liveness("documentation: locks")
+    def deposed_waiters_queue_again(self, attempt: Attempt) -> str | None:
+        """A waiter has a new znode within 0.5 s after another client deletes its old one."""
+        path = attempt.contender.path
+        if path not in self._locks.broken:
+            return None
+        return self._overdue((path, "broken"), attempt, "has waited with a broken znode")
 
     @liveness("documentation: locks")
     def only_faults_end_a_hold(self, attempt: Attempt) -> str | None:

@@ -8,7 +8,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import partial
 from random import Random
 from typing import Any, Final
 
@@ -30,6 +29,9 @@ from quorate.protocol.extensions import SocketAddress
 
 FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "stall", "deafen", "pin", "lag", "reset")
 """What ``strike`` takes. docs/internals/workloads.md describes each."""
+
+ONE_SIDED_RESETS: Final = ("reset-node", "reset-client")
+"""It takes these too. A plan puts them in the place of some of its resets."""
 
 CALL_ERRORS: Final = (DidNotHappen, OutcomeUnknown)
 """What a program must expect of any call. Any other error shows a bug, and fails the run."""
@@ -122,7 +124,7 @@ class ClientProcess:
         return self.loop.is_paused
 
     def open_sockets(self) -> list[Socket]:
-        """The connections in use and the lingering ones."""
+        """The connections in use."""
         return list(self.links)
 
     def strike(self, fault: str, until_us: int, lag_us: int = 0) -> bool:
@@ -148,8 +150,8 @@ class ClientProcess:
         elif fault != "stall":
             route.no_dial_until_us = max(route.no_dial_until_us, until_us)
         for socket in self.open_sockets():
-            if fault == "reset":
-                socket.reset()
+            if fault.startswith("reset"):
+                socket.reset(at_node=fault != "reset-client", at_client=fault != "reset-node")
             elif fault in ("cut", "stall", "deafen"):
                 socket.stall(until_us, only_replies=fault == "deafen")
 
@@ -190,9 +192,8 @@ class ClientProcess:
     def on_closed(self, socket: Socket, *, is_reset: bool) -> None:
         """Report a closed connection or a failed attempt to the driver."""
         if link := self.links.pop(socket, None):
-            link.is_broken = is_reset  # the kernel knows at once, even if the process is paused
             reason = "connection reset" if is_reset else CLOSED_BY_NODE
-            self.loop.on_input(partial(link.owner.on_closed, link, reason, by_node=not is_reset))
+            self.loop.on_input(link.owner.on_closed, link, reason)
 
 
 class _Link:
@@ -200,22 +201,21 @@ class _Link:
 
     def __init__(self, process: ClientProcess, socket: Socket, owner: Owner) -> None:
         self._process, self.socket, self.owner = process, socket, owner
-        self.is_broken = False
 
     def write(self, data: bytes) -> None:
         if self.socket in self._process.links:
             self._process.write(self.socket, data)
 
     def abort(self) -> None:
-        self.is_broken = True
         if self._process.links.pop(self.socket, None):
             self.socket.close()
 
     def ends(self) -> tuple[SocketAddress, SocketAddress]:
         return self.socket.ends
 
-    def is_sound(self) -> bool:
-        return not self.is_broken
+    def reset(self) -> None:
+        if self._process.links.pop(self.socket, None):
+            self.socket.close(in_order=False)
 
     def fileno(self) -> int:
         return -1

@@ -128,9 +128,9 @@ class Socket:
         """Send bytes to the node."""
         self._to_node(partial(self._receive, data))
 
-    def close(self) -> None:
-        """Close the client's end."""
-        self._to_node(self._hang_up)
+    def close(self, *, in_order: bool = True) -> None:
+        """Close the client's end, in order or with a reset."""
+        self._to_node(partial(self._end_at_node, in_order=in_order))
         self._is_mute = True
 
     def reply(self, data: bytes) -> None:
@@ -147,11 +147,13 @@ class Socket:
         if not only_replies:
             self._to_node_us = max(self._to_node_us, until_us)
 
-    def reset(self) -> None:
-        """Reset both ends at once, losing what is in flight. A proxy resets only the node's."""
-        self._is_mute = True
-        self._hang_up()
-        if not self._route.has_proxy:
+    def reset(self, *, at_node: bool = True, at_client: bool = True) -> None:
+        """Reset these ends at once. A proxy only closes the node's, and does so in order."""
+        has_proxy = self._route.has_proxy
+        self._is_mute |= at_client
+        if at_node:
+            self._end_at_node(in_order=has_proxy)
+        if at_client and not (at_node and has_proxy):
             self._owner.on_closed(self, is_reset=True)
 
     def _to_node(self, arrive: Callable[[], None]) -> None:
@@ -186,9 +188,9 @@ class Socket:
         self._owner.heard_us = self._world.now_us  # later than the arrival if the node was paused
         core.client_received(self.number, data)
 
-    def _hang_up(self) -> None:
+    def _end_at_node(self, *, in_order: bool) -> None:
         if self._accepted.pop(self.number, None):
-            self.host.call(lambda core: core.client_closed(self.number, by_client=True))
+            self.host.call(lambda core: core.client_closed(self.number, by_client=in_order))
 
 
 class BufferedConnection:

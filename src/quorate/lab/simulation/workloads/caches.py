@@ -53,6 +53,7 @@ class _Plan(StepPlan):
                 draw(rng.draw(scenario.duration_us), self._client())
         for _ in range(rng.draw(3)):
             self._unnoticed_deposal(rng.draw(scenario.duration_us), self._client())
+        self._make_some_resets_one_sided()
 
     def _unnoticed_deposal(self, at_us: int, client: int) -> None:
         """Delete the hold of a cache that hears nothing, and then write."""

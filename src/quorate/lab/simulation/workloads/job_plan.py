@@ -60,6 +60,7 @@ class JobPlan(StepPlan):
         chosen = rng.some((*kinds, *rarer), rng.between(1, 5))
         for _ in range(scenario.duration_us // rng.pick((700 * MS, 1_500 * MS, 3 * SECOND))):
             rng.pick(chosen)(rng.draw(scenario.duration_us), self._client())
+        self._make_some_resets_one_sided()
 
     def _target(self) -> str:
         return JOB if self._rng.chance(0.8) else ""

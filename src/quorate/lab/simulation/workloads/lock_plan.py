@@ -65,6 +65,7 @@ class LockPlan(StepPlan):
             if action.name == DISASTER:
                 self._hold_in_the_gap(action.at_us, f"/gap-{number}")
         self._steps = [self._widened(step) for step in self._steps]
+        self._make_some_resets_one_sided()
 
     def _hold_in_the_gap(self, at_us: int, path: str) -> None:
         """Take a lock that the next cluster has never heard of, and have the others ask for it."""

@@ -14,7 +14,12 @@ from quorate.lab.simulation.checks.barriers import BarrierChecker, Party
 from quorate.lab.simulation.checks.lock_progress import SAMPLE_US, LockProgressChecker
 from quorate.lab.simulation.checks.locks import Attempt
 from quorate.lab.simulation.faults.draft import SECOND
-from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess
+from quorate.lab.simulation.model.client_process import (
+    CALL_ERRORS,
+    FAULTS,
+    ONE_SIDED_RESETS,
+    ClientProcess,
+)
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.links import LinkQuality
 from quorate.lab.simulation.properties import liveness
@@ -130,7 +135,8 @@ class LocksWorkload(ProgramWorkload):
         return [call for call in calls if isinstance(call, LockCall) and not call.attempt.is_over]
 
     def _target(self, step: ParsedStep) -> int | None:
-        for client, process in self._processes.items() if step.verb in (*FAULTS, "cancel") else ():
+        is_aimed = step.verb in (*FAULTS, *ONE_SIDED_RESETS, "cancel")
+        for client, process in self._processes.items() if is_aimed else ():
             for call in self._contending(process):
                 if call.step.name == step.name and call.attempt.is_granted:
                     return client

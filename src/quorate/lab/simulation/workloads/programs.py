@@ -14,7 +14,7 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.lab.simulation.checks.locks import LockChecker
 from quorate.lab.simulation.faults.disaster_plan import TIMEOUT_MAX_MS, has_disaster
 from quorate.lab.simulation.faults.draft import MS, SECOND
-from quorate.lab.simulation.model.client_process import FAULTS, ClientProcess
+from quorate.lab.simulation.model.client_process import FAULTS, ONE_SIDED_RESETS, ClientProcess
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.scenario import Step
@@ -29,7 +29,7 @@ PATH: Final = r"/(?!zookeeper$)[A-Za-z0-9_-]+  # directly below the root, such a
 PROCESS_STEPS: Final = Syntax(
     {
         "settings": "timeout= hangup= request= proxy unnumbered",
-        **dict.fromkeys(FAULTS, "PATH? for="),
+        **dict.fromkeys((*FAULTS, *ONE_SIDED_RESETS), "PATH? for="),
         "lag": "PATH? for= by=",
     },
     PATH=PATH,
@@ -105,7 +105,7 @@ class ProgramWorkload(ServerWorkload):
         if parsed.verb == "settings":
             self._options[step.client] = parsed.options
         process = self._process(client := self._target(parsed) or step.client)
-        if parsed.verb in FAULTS:
+        if parsed.verb in FAULTS or parsed.verb in ONE_SIDED_RESETS:
             self._strike(process, parsed)
         elif parsed.verb != "settings":
             self._dispatch(client, parsed)

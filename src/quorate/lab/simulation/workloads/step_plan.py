@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 
+from quorate.lab.simulation.model.client_process import ONE_SIDED_RESETS
 from quorate.lab.simulation.scenario import Scenario, Step
 from quorate.lab.simulation.world import Rng
 
@@ -29,6 +30,12 @@ class StepPlan(ABC):
     def _add(self, at_us: int, client: int, text: str) -> None:
         if at_us < self._scenario.duration_us:
             self._steps.append(Step(at_us, client, tuple(text.split())))
+
+    def _make_some_resets_one_sided(self) -> None:
+        for at, step in enumerate(self._steps):
+            if step.words[0] == "reset":
+                verb = self._rng.pick(("reset", *ONE_SIDED_RESETS))
+                self._steps[at] = Step(step.at_us, step.client, (verb, *step.words[1:]))
 
     def _client(self) -> int:
         return self._rng.between(1, self._scenario.clients)
