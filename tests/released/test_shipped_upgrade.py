@@ -21,14 +21,25 @@ pytestmark = pytest.mark.process
 HELD = "--feature-level-max=3"
 DAY_MS = 86_400_000
 SHIPPED = "quorate.objects.shipped:Queue,RateLimiter,Semaphore,PriorityLock"
-SUBCLASS = """
+SUBCLASS = '''
 from quorate.objects import command, shipped
 
 class Pool(shipped.Semaphore):
     @command
     def borrow(self) -> int:
         return self.acquire()
-"""
+
+class Shelf:
+    """Its shape covers the classes that this file imports."""
+
+    def __init__(self):
+        self.things = []
+
+    def keep(self, thing):
+        self.things.append(thing)
+
+QUEUE = shipped.Queue
+'''
 OLD_PROGRAM = """
 import sys, quorate
 from quorate.objects import shipped
@@ -44,10 +55,11 @@ with quorate.connect_sync(sys.argv[1]) as client:
 """
 
 
+@pytest.mark.lasts(seconds=25)
 def test_the_new_texts_take_over_at_level_4_with_the_old_states(tmp_path: Path) -> None:
     """Until then the old ones run, also on new nodes, and a permit outlasts its session."""
     (tmp_path / "pool.py").write_text(SUBCLASS)
-    options = ["--objects", f"{tmp_path}/pool.py:Pool,{SHIPPED}"]
+    options = ["--objects", f"{tmp_path}/pool.py:Pool,Shelf,{SHIPPED}"]
 
     def outlasts_its_session(path: str) -> bool:
         command = [sys.executable, "-c", OLD_PROGRAM, cluster.servers, path]
@@ -65,6 +77,7 @@ def test_the_new_texts_take_over_at_level_4_with_the_old_states(tmp_path: Path) 
         with quorate.connect_sync(cluster.servers, request_timeout_ms=60_000) as client:
             limiter = client.object("/limiter", RateLimiter)
             limiter.configure(10, DAY_MS)
+            call(cluster.servers, "/shelf Shelf.keep 1")
             for node in nodes:
                 node.kill()
                 node.environ, node.options = {}, [*options, *[HELD] * (node is nodes[-1])]
@@ -77,6 +90,9 @@ def test_the_new_texts_take_over_at_level_4_with_the_old_states(tmp_path: Path) 
             wait_level(nodes, 4)
             wait_switched(nodes)
             assert not outlasts_its_session("/s")
+            call(cluster.servers, "/shelf keep 2")
+            client.sync("/")
+            assert client.get("/shelf").stat.version == 2  # its conversion is no change
             limiter.configure(6, DAY_MS)
             assert sum(limiter.try_acquire("ann") for _ in range(6)) == 2
         assert_agreement(cluster)

@@ -1,6 +1,8 @@
 """A permit or ticket without a lease lasts as its session does, and a held object stays."""
 
 import asyncio
+import random
+from contextlib import suppress
 
 import pytest
 
@@ -183,6 +185,11 @@ async def test_permits_take_no_place_of_a_waiting_call(client, monkeypatch):
     await waiting
 
 
+def drops_leases_in_a_repair(patches):
+    patches.put(audits, "HELD", b"never")
+
+
+@catches(drops_leases_in_a_repair)
 @in_virtual_time(objects=OBJECTS)
 async def test_a_repair_keeps_the_leases_when_it_drops_the_calls(cluster, client, monkeypatch):
     """Else their holders would lose them."""
@@ -197,6 +204,47 @@ async def test_a_semaphore_in_a_field_asks_for_a_lease(client):
     with pytest.raises(quorate.Refused, match="name a lease_ms"):
         await client.object("/h", Hotel).book()
     assert await client.object("/h", Hotel).book(1_000) == 1
+
+
+@pytest.mark.long
+@semaphores
+@pytest.mark.parametrize("seed", range(3))
+def test_permits_are_neither_shared_nor_lost_under_faults(cls, seed):
+    """Holders release, close or are cancelled, while leaders restart and the object moves."""
+    rng, held = random.Random(seed), []
+
+    async def work(cluster):
+        for _ in range(12):
+            async with cluster.connect(session_timeout_ms=20_000) as client:
+                permits = client.object("/app/s", cls)
+                for is_last in (False, False, True):
+                    with suppress(TimeoutError, quorate.QuorateError):
+                        async with asyncio.timeout(rng.choice([0.002, 0.1, 5])):
+                            held.append(permit := await permits.acquire())
+                        assert len(held) <= 2
+                        with suppress(asyncio.CancelledError):  # one that came with the grant
+                            await asyncio.sleep(rng.random() / 2)
+                        held.remove(permit)
+                        if not is_last:
+                            await permits.release(permit)
+
+    @in_virtual_time(nodes=3, groups=2, seed=seed, objects=(register(cls),), limit_seconds=600)
+    async def scenario(cluster, bob):
+        await bob.object("/app/s", cls).resize(2)
+        working = asyncio.gather(*(work(cluster) for _ in range(4)))
+        while not working.done():
+            await bob.move("/app", group=(group := rng.choice([1, 2])))
+            await asyncio.sleep(1)
+            rng.choice(cluster.nodes(group)).core.ask_for_snapshot()
+            await cluster.restart(cluster.leader(group))
+            await asyncio.sleep(1)
+        await working
+        await asyncio.sleep(45)  # for the sessions whose clients could not close them
+        assert await bob.object("/app/s", cls).available() == 2
+        states = [node.core.service.tree.state for node in cluster.nodes(group)]
+        assert len({audits.hash_of(state, b"/app/s") for state in states}) == 1
+
+    scenario()
 
 
 def deletes_held_objects(patches):

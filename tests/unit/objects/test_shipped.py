@@ -1,11 +1,13 @@
 """The shipped classes: what each promises, by example, and under faults like a user's class."""
 
 import inspect
+import sys
 from itertools import count
 
 import pytest
 
 from quorate import NotYet
+from quorate.migration.released_classes import find_for_offered
 from quorate.objects import wire
 from quorate.objects.active import running
 from quorate.objects.classes import register
@@ -24,6 +26,7 @@ from quorate.objects.shipped import (
     Semaphore,
 )
 from quorate.objects.shipped.refusals import YEAR_MS
+from support.mutants import catches
 
 
 class Timed:
@@ -43,6 +46,12 @@ class Timed:
             return f"waits {self.instance.retry_ms or 'on'}" if is_parked else method.read(answer)
 
         return call
+
+
+def runs_the_texts_of_0_3_0(patches):
+    for cls, fingerprint in ((Queue, 0x02A2B43C303F4352), (RateLimiter, 0x4759181199580915)):
+        old = find_for_offered([register(cls)], cls.__name__.encode(), fingerprint)
+        patches.put(sys.modules[__name__], cls.__name__, old.cls)
 
 
 def test_a_job_is_retried_until_it_is_dead():
@@ -71,6 +80,7 @@ def test_a_job_is_retried_until_it_is_dead():
     assert (queue.dead(), queue.size()) == (None, 1)
 
 
+@catches(runs_the_texts_of_0_3_0)
 def test_a_dead_job_cannot_be_retried():
     """The refusal says what to do. While its last attempt runs, a job can still be kept longer."""
     queue = Timed(Queue)
@@ -87,6 +97,7 @@ def test_a_dead_job_cannot_be_retried():
     ("limit", "per_ms"),
     [(3, 1_000), (700, 1), (40_000_000, 60_000), (59_999_999, 60_000), (10**13 + 1, YEAR_MS)],
 )
+@catches(runs_the_texts_of_0_3_0)
 def test_a_rate_limiter_refills_exactly_its_limit_in_each_period(limit, per_ms):
     """Also if a token takes no whole number of microseconds, and in small parts."""
     limiter = Timed(RateLimiter)
@@ -100,6 +111,7 @@ def test_a_rate_limiter_refills_exactly_its_limit_in_each_period(limit, per_ms):
         assert limiter.now_ms == -(-taken * part * per_ms // limit)
 
 
+@catches(runs_the_texts_of_0_3_0)
 def test_a_changed_limit_keeps_what_was_used():
     """Two processes that disagree on the limit get no more than the higher one."""
     limiter, granted = Timed(RateLimiter), 0

@@ -12,7 +12,7 @@ differently.
 Invariants:
     * a switch is proposed only after every member with data has offered the new code, and after
       that code has converted every object here, so that a faulty conversion stays out of the log
-    * a shipped text is replaced only from feature level 4, so that 0.3.0 can come back until then
+    * the shipped texts that 0.3.0 lacks run only from feature level 4
     * a class keeps the number of its behaviour until its code declares another
 """
 
@@ -22,9 +22,8 @@ from typing import Any, Final, TypeAlias
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass
 from quorate.objects.declare import FIRST_BEHAVIOUR, LATEST_BEHAVIOUR
-from quorate.objects.own_files import is_shipped
+from quorate.objects.own_files import SHIPPED
 from quorate.objects.running import Unusable
-from quorate.objects.shipped_leases import has_session_leases
 from quorate.objects.wire import pack_call
 from quorate.replication.levels import LEVEL_WITH_SESSION_LEASES
 from quorate.tree.objects import classes
@@ -50,6 +49,9 @@ _NOT_FOR_BEHAVIOUR_1: Final = (
 )
 
 _FOR_LEVEL: Final = f"waits for feature level {LEVEL_WITH_SESSION_LEASES}"
+_OF_LEVEL_4: Final = tuple(
+    [f"{SHIPPED}.{name}" for name in ("priority_lock", "queue", "rate_limiter", "semaphore")]
+)
 
 OFFERS: Final = (~3).to_bytes(8, signed=True)
 _OFFER: Final = Struct(">qqqq")
@@ -312,14 +314,10 @@ class ClassSwitches:
         return []
 
     def _needs_higher_level(self, run: Switch) -> bool:
-        """Whether a switch replaces a shipped text of 0.3.0, or brings leases of sessions."""
+        """Whether a switch brings a shipped text that a node of 0.3.0 could not run."""
         if self._state.level >= LEVEL_WITH_SESSION_LEASES or run.version in (0, run.previous):
             return False
-        kind, active = self._kind(run.name), self._state.classes.get(run.name)
-        old = active.kind.code.files if active is not None and active.kind is not None else ()
-        texts = {file.name: file.text for file in old if is_shipped(file.name)}
-        is_replaced = any(texts.get(file.name, file.text) != file.text for file in kind.code.files)
-        return is_replaced or has_session_leases(kind.cls)
+        return any(file.name in _OF_LEVEL_4 for file in self._kind(run.name).code.files)
 
     def _passes(self, run: Switch, now_ms: int) -> bool:
         """Go on with the trial of a switch; return whether it is over and has succeeded."""

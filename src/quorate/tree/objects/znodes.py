@@ -8,6 +8,7 @@ from typing import Any, Final
 from quorate.objects.shipped_leases import above_floor, withheld_answer
 from quorate.objects.wire import CALL_HEAD, EXACT_BYTES, STATE_BYTES_MAX, pack_call
 from quorate.objects.work import Effect
+from quorate.replication.levels import LEVEL_WITH_SESSION_LEASES
 from quorate.replication.old_levels import LEVEL_WITH_FLOORS
 from quorate.tree.limits.reserve import ACQUIRING, DRAINING, WHOLE_RESERVE, function_of
 from quorate.tree.paths import parent_of
@@ -180,15 +181,20 @@ def take_conversion(
     host, old = state.host, znode.instance
     state.give_instance(path, znode, new)
     publish(state)
-    if old.is_audited and old.is_outdated:
+    if old.is_audited and old.is_outdated and not _is_as_before(state, old, new):
         changed(state, watches, path, znode, new.history.base, zxid, date_ms)
-    else:  # no value changes on the way from an earlier level
+    else:  # no value changes, as on the way from an earlier level
         recount(state, path, znode, new.history.base)
     if new.active.has_session_leases and znode.sequence:  # a session may have ended meanwhile
         host.timers.set(path, 0)
     host.outdated.pop(path, None)
     host.unconverted.pop(path, None)
     host.wants_snapshot |= not (old.is_audited or host.outdated or host.unconverted)
+
+
+def _is_as_before(state: State, old: Any, new: Any) -> bool:
+    """With a field of type ``Any``, a shape covers all imported classes, the shipped ones too."""
+    return state.level >= LEVEL_WITH_SESSION_LEASES and bool(old.base() == new.history.base)
 
 
 def raised_above_floor(state: State, instance: Any, zxid: int, call: bytes) -> Any:
