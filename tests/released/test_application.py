@@ -97,11 +97,11 @@ def use_values(client: Any, club: ModuleType, top: str) -> None:
         assert sealed.settled().shown() == [1, True, 5, 5, {"ann"}, {"ann": 1}, {"ann": 5}, "ann"]
         with pytest.raises(quorate.merging.Sealed):
             sealed.state.visit("bob", 1)
-    with client.merging(f"{top}/open", club.Visits) as visits:
-        assert list(visits.settled().last.siblings()) == ["bob"]
+    with client.merging(f"{top}/open", club.Visits) as visits:  # its replica never closed
+        assert list(visits.settled(accept_losses=True).last.siblings()) == ["bob"]
         visits.state.visit("ann", 7)
         guests = [{"ann", "bob"}, {"ann": 2, "bob": 1}, {"ann": 12, "bob": 30}]
-        assert visits.settled().shown() == [3, True, 30, 5, *guests, "ann"]
+        assert visits.settled(accept_losses=True).shown() == [3, True, 30, 5, *guests, "ann"]
 
 
 def use_job(client: Any, path: str) -> None:

@@ -261,6 +261,10 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ),
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),
 }
+_REASONS_BY_OPERATION: Final[dict[tuple[int, str], str]] = {
+    (ErrorCode.NO_NODE, "create"): "its parent does not exist",
+    (ErrorCode.NOT_EMPTY, "set"): "it is a merging value with open replicas; close them first",
+}
 _USAGE_ERRORS: Final[dict[int, tuple[type[UsageError], str]]] = {
     ErrorCode.INVALID_ACL: (
         InvalidAcl,
@@ -330,9 +334,7 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
     where = where_of(name, path, part)
     if code in _REFUSALS:
         refusal, reason = _REFUSALS[code]
-        if refusal is NoNode and name == "create":
-            reason = "its parent does not exist"
-        return refusal(f"{where}: {reason}", path, part)
+        return refusal(f"{where}: {_REASONS_BY_OPERATION.get((code, name), reason)}", path, part)
     if code == ErrorCode.BAD_ARGUMENTS and name == "set" and part is None:
         reason = "the service rejected the arguments as invalid; for an object, its log says why"
         return UnfitData(f"{where}: {reason}", path)

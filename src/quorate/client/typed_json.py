@@ -64,7 +64,8 @@ class TypedJson:
             is_model = _is_pydantic(type(value))
             data = _dump(value) if is_model else msgspec.json.encode(value, enc_hook=_encode_model)
         read = self.decode(data)
-        if read != value and type(value).__eq__ is not object.__eq__:
+        cls: Any = type(value)
+        if read != value and cls.__eq__ is not object.__eq__:
             raise ValueError("readers would get another value; give each part its annotated type")
         return data
 

@@ -44,6 +44,7 @@ from quorate.tree.limits.footprint import acl_bytes
 from quorate.tree.limits.quotas import BELOW_QUOTA, Quotas, subtree_of
 from quorate.tree.limits.reserve import ACL_RESERVE
 from quorate.tree.lock_queue import SHARED_ENDING, seen_by_kazoo
+from quorate.tree.merging import open_values
 from quorate.tree.objects import holders
 from quorate.tree.paths import MACHINES, ROOT, is_valid_name, is_valid_path, parent_of
 from quorate.tree.refused import Blocked, Refused
@@ -87,12 +88,18 @@ def missing(path: bytes) -> Refused:
 
 
 def set_data(
-    state: State, txn: Transaction, path: bytes, data: bytes | None, version: int
+    state: State,
+    txn: Transaction,
+    path: bytes,
+    data: bytes | None,
+    version: int,
+    merges: bool = False,
 ) -> Stored:
-    """Replace a znode's data. Changes nothing at its parent.
+    """Replace a znode's data. Changes nothing at its parent. ``merges`` marks an exchange.
 
     Raises:
-        Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH, BAD_VERSION or QUOTA_EXCEEDED; nothing happened.
+        Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH, BAD_VERSION, NOT_EMPTY (a merging value with open
+            replicas) or QUOTA_EXCEEDED; nothing happened.
     """
     if state.is_gated and not path.startswith(txn.session.rights.writable):
         state.gate.require(txn.session, path, WRITE)
@@ -108,12 +115,12 @@ def set_data(
             if state.group is not None:
                 state.group.require_owned(txn.session, path)
             raise missing(path)
-    acl = znode.acl
-    if acl is not OPEN_ACL:
-        require(acl, WRITE, txn.session)
-    present = znode.version
-    if version != -1 and version != present:
+    if znode.acl is not OPEN_ACL:
+        require(znode.acl, WRITE, txn.session)
+    if version != -1 and version != znode.version:
         raise Refused(ErrorCode.BAD_VERSION)
+    if znode.children is not None and not merges:
+        open_values.refuse_overwrite(state, path, znode.data)
     if state.needs_accounting:
         data = state.account(path, znode, data, txn.time_ms)
     # State.give_data, State.touch and next_version, inlined on the hot path.
@@ -132,10 +139,10 @@ def set_data(
     znode.data = data
     znode.mzxid = txn.zxid
     znode.mtime = txn.time_ms
-    znode.version = present + 1 if present != VERSION_MAX else VERSION_MIN
+    znode.version = znode.version + 1 if znode.version != VERSION_MAX else VERSION_MIN
     watches = txn.watches
     if path in watches.data or watches.hears_all:
-        watches.report(DATA_CHANGED, path, txn.zxid, acl)
+        watches.report(DATA_CHANGED, path, txn.zxid, znode.acl)
     return znode
 
 

@@ -32,6 +32,15 @@ async def total_at(client, path):
     return (await client.merging(path, Usage).settled()).total.so_far()
 
 
+async def overwrite(client, data):
+    """Remove the znodes of the open replicas, which keep a plain write away, and set the value."""
+    change = client.transaction()
+    for name in await client.children(PATH):
+        change.delete(f"{PATH}/{name}")
+    change.set(PATH, data)
+    await change.commit()
+
+
 @behaviour(short="secured-asyncio")
 async def test_a_seal_counts_each_update_of_an_open_replica_once(site, ann):
     """The replica keeps its number and its znode, also in another group."""
@@ -84,22 +93,18 @@ async def test_a_deleted_value_begins_again(site, ann, caplog):
 
 
 @behaviour()
-async def test_a_flush_after_a_reset_has_stored_its_updates(site, ann):
-    """Also one that the old value had, and when the replica may not delete its old znode."""
-    no_delete = quorate.Permission.ALL & ~quorate.Permission.DELETE
-    async with ann.merging(PATH, Usage, every_ms=1e6) as usage:
+async def test_a_flush_after_a_reset_has_stored_its_updates(site, ann, caplog):
+    """Also one that the old value had."""
+    async with ann.merging(PATH, Usage) as usage:
         usage.state.visitors.add("ada")
         await usage.flush()
         await site.move()
-        await ann.set_acl(PATH, [quorate.AclEntry(no_delete, "world", "anyone")])
-        await ann.set(PATH, b"")
+        await overwrite(ann, b"")
+        await site.until(lambda: "has gone back" in caplog.text)
         usage.state.visitors.add("ada")
-        with pytest.raises(quorate.OutcomeUnknown, match="deleted or restored"):
-            await usage.flush()
-        usage.take_unsaved()
         usage.state.total.add(5)
-        assert (await usage.settled(accept_losses=True)).total.so_far() == 5
-        await ann.set_acl(PATH, quorate.OPEN_ACL)
+        saved = await usage.settled(accept_losses=True)
+        assert (saved.total.so_far(), list(saved.visitors)) == (5, ["ada"])
 
 
 @behaviour()
@@ -108,12 +113,12 @@ async def test_rows_out_of_order_are_refused_until_they_are_restored(site, ann):
     async with ann.merging(PATH, Usage) as usage:
         await site.move()
         good = (await ann.get(PATH)).data
-        await ann.set(PATH, good + b"field a\tCount\n")
+        await overwrite(ann, good + b"field a\tCount\n")
         usage.state.total.add()
         for call in (usage.flush, ann.merging(PATH, Usage).open):
             with pytest.raises(quorate.UsageError, match="was edited"):
                 await call()
-        await ann.set(PATH, good)
+        await overwrite(ann, good)
     assert await total_at(ann, PATH) == 1
 
 

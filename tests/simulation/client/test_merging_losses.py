@@ -7,7 +7,7 @@ from dataclasses import make_dataclass
 import pytest
 
 import quorate
-from process.behaviour.test_merging import PATH, Usage
+from process.behaviour.test_merging import PATH, Usage, overwrite
 from quorate import merging
 from quorate.tree.merging import exchanges
 from support.mutants import catches
@@ -162,6 +162,34 @@ async def test_a_value_that_has_gone_back_under_a_replica_is_incomplete(cluster,
     await until(lambda: usage.state.total.so_far() == 1)
     await asyncio.sleep(1)
     await assert_incomplete(ann, 1, "deleted, set or restored")
+
+
+@catches("overwrites-an-open-value")
+@in_virtual_time()
+async def test_a_value_with_an_open_replica_cannot_be_set_or_deleted(ann, bob):
+    """Neither alone nor in a transaction, so no threshold becomes false again."""
+    usage = await counting(bob, 2)
+    await asyncio.sleep(30)  # for the feature level
+    change = ann.transaction()
+    change.set(PATH, b"")
+    for write in (lambda: ann.set(PATH, b""), change.commit):
+        with pytest.raises(quorate.NotEmpty, match="open replicas"):
+            await write()
+    with pytest.raises(quorate.NotEmpty):
+        await ann.delete(PATH)
+    await usage.close()
+    await ann.set(PATH, b"")
+
+
+@in_virtual_time()
+async def test_an_update_that_meets_an_unnoticed_reset_is_stored(client):
+    """The replica sends it although the old value had it."""
+    async with client.merging(PATH, Usage, every_ms=1e6) as usage:
+        usage.state.visitors.add("ada")
+        await usage.flush()
+        await overwrite(client, b"")
+        usage.state.visitors.add("ada")
+        assert "ada" in (await usage.settled(accept_losses=True)).visitors
 
 
 def with_fields(names, *dropped):

@@ -11,7 +11,7 @@ from quorate.merging.lattices import Max
 from quorate.merging.state import State
 from quorate.protocol import merging_rows
 from quorate.protocol.merging import LEAVE, Answer, Delta
-from quorate.tree.merging import exchanges
+from quorate.tree.merging import exchanges, open_values
 
 GROUP = Group("merging", workload="merging", faults=("none",))
 
@@ -134,6 +134,11 @@ def forgets_a_replica_without_a_trace(*_given: Any) -> None:
 def seals_for_a_client_that_misses_losses(*_given: Any) -> bool:
     """A node confirms an incomplete seal only to a client that looks for losses."""
     return False
+
+
+@GROUP.mutant(open_values, "refuse_overwrite", _SOURCE)
+def overwrites_an_open_value(*_given: Any) -> None:
+    """A plain write to a merging value is refused while a replica is open."""
 
 
 @GROUP.mutant(State, "_refuse_rename", _SOURCE)

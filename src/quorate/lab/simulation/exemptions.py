@@ -33,7 +33,7 @@ class Exemption(Enum):
     DRIFTING_CLOCKS = "a duration on the log's time may be short by the drift of a clock"
     WRONG_DATES = "a job may run early or twice while the nodes' clocks are set wrong"
     DESTROYED_RECORD = "a job may run twice after an operator has changed its record"
-    UNFLUSHED_UPDATES = "the last updates of a merging value that closes or is in doubt may be lost"
+    UNFLUSHED_UPDATES = "a seal cannot know of a replica that has never reached the nodes"
     EXTENDED_DEADLINES = "a fault extends the time in which a lock must pass on"
     REPEATED_PAGES = "a leader that reads its log from disk may repeat a chunk with each probe"
     LOST_DELAY = "the delay of a hold that a restored cluster does not know is not kept"

@@ -98,7 +98,7 @@ def apply_exchange(
     except RemoteProtocolError:
         raise Refused(ErrorCode.NOT_MERGING) from None
     if data:
-        set_data(state, txn, path, data, -1)
+        set_data(state, txn, path, data, -1, merges=True)
         state.recent_changes.note(path, before, txn.zxid, document.changes)
     else:
         txn.zxid = state.zxid
