@@ -15,7 +15,7 @@ from quorate.client.core.actors.host import Receiver, Stop, do_nothing
 from quorate.client.core.actors.message import Message
 from quorate.client.core.jobs.cluster_date import ClusterDate
 from quorate.client.core.recipes.participant import Participant, value_of
-from quorate.client.core.requests import Callback, Multi, Request
+from quorate.client.core.requests import Callback, Guarding, Multi, Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.dialling import error_text
 from quorate.client.driver import Driver, Link
@@ -161,7 +161,9 @@ class DriverHost:
             raise outcome
         return cast("T", outcome)
 
-    async def post(self, message: Message, due_ms: int | None) -> None:
+    async def post(
+        self, message: Message, due_ms: int | None, guard: Guarding | None = None
+    ) -> None:
         """Save a message in its actor's inbox, unless its idempotency key was used before."""
         kind, store = message.cls.name, self.caller.store
         what, name = f"send to {kind}({message.key!r})", message.receipt.hex()
@@ -181,7 +183,7 @@ class DriverHost:
                         return
                     receipt = receipts.creation(store, actor, name, Receipt(message.fingerprint))
                     request = Multi([receipt, request])
-                request.due_ms = due_ms
+                request.due_ms, request.guard = due_ms, guard
                 await self._driver.call(request)
             except NodeExists:
                 if not name:

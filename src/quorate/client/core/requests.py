@@ -103,6 +103,13 @@ class Callee(Protocol):
     ) -> Request[Any]: ...
 
 
+class Guarding(Protocol):
+    """The holds that a write depends on; ``guard.py`` documents these."""
+
+    def refusal(self, request: Request[Any]) -> QuorateError | None: ...
+    def holders(self) -> list[Any]: ...
+
+
 class Callback:
     """A ``Future`` that passes the value or the error to one function."""
 
@@ -158,6 +165,7 @@ class Request[T]:
         answer_bytes: estimated maximum size of its reply.
         values_of_errors: the error codes that are no failure, each with the value to return.
         callee: set for a command of an object, which the service may put off.
+        guard: set for a write that was made in the block of a hold.
         origin: who waits for the result.
         future: receives the value or the error.
         deadline_ms: when ``request_timeout_ms`` has passed.
@@ -182,6 +190,7 @@ class Request[T]:
         "decode",
         "due_ms",
         "future",
+        "guard",
         "in_doubt",
         "is_bound",
         "is_ephemeral",
@@ -217,6 +226,7 @@ class Request[T]:
         self.answer_bytes = ANSWER_BYTES + 3 * len(path)
         self.values_of_errors: dict[int, T] | None = None
         self.callee: Callee | None = None
+        self.guard: Guarding | None = None
         self.origin = _CALLER
         self.future: Future = DISCARD
         self.due_ms: int | None = None

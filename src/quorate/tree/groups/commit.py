@@ -29,9 +29,9 @@ from quorate.protocol.groups import (
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode, encode_reply
-from quorate.replication.levels import LEVEL_WITH_BROKEN_HOLDS
+from quorate.replication.levels import LEVEL_WITH_BROKEN_HOLDS, LEVEL_WITH_GUARDS
 from quorate.replication.old_levels import LEVEL_WITH_ACCESS
-from quorate.tree.access.acl import READ
+from quorate.tree.access.acl import CREATE, READ
 from quorate.tree.access.rights import Rights
 from quorate.tree.cuts import cuts
 from quorate.tree.groups import (
@@ -86,6 +86,8 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     if txn_id in ledger.prepared or not has_room:
         raise Refused(ErrorCode.CONFLICT)
     loss_guards.admit_step(group, parts)
+    if _is_pin(state, txn_id):
+        _admit_pin(state, session, parts)
     encoded = reader.data[parts_at : reader.at]
     asker = (session.session_id, session.identities, state.time_ms)
     if (change := _regroup_in(parts)) is not None:
@@ -113,6 +115,22 @@ def _prepare(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     ledger.add(txn_id, Prepared(*asker, encoded, *locks, moving is not None, state.mark))
     quota_holds.hold(state, txn_id, ledger.prepared[txn_id])
     return False, results + encode_mark(state.mark)
+
+
+def _is_pin(state: State, txn_id: TransactionId) -> bool:
+    """Whether it keeps a holder's znode for a write to its home (``core/groups/pins.py``)."""
+    return txn_id.number < 0 and state.level >= LEVEL_WITH_GUARDS
+
+
+def _admit_pin(state: State, session: Session, parts: list[Part]) -> None:
+    """A pin may last as long as a session, so it takes the right to contend for that lock."""
+    for part in parts:
+        if not isinstance(part, Check):
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
+        state.gate.require(session, part.path, CREATE)
+        znode = state.find(part.path)
+        if znode is not None and not znode.ephemeral_owner:
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
 
 
 def _regroup_in(parts: list[Part]) -> Regroup | None:
@@ -325,15 +343,26 @@ def _apply_prepared(state: State, txn: Transaction, prepared: Prepared, parts: l
 
 def _outcome(state: State, group: Group, txn: Transaction, reader: Reader) -> tuple[bool, bytes]:
     txn_id = read_id(reader)
-    require_supervisor(txn.session)
+    is_pin = _is_pin(state, txn_id)
+    is_given_up = is_pin and txn_id.session == txn.session.session_id
+    if not is_given_up:
+        require_supervisor(txn.session)
     if txn_id.home != group.number:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     loss_guards.require_memory(state, group)
     if txn_id in group.ledger.committed:
         return False, b"\1" + encode_mark(group.ledger.committed[txn_id].mark)
     if _is_decidable(state, txn_id):
+        if is_pin and not is_given_up:
+            _require_given_up(group, txn_id)
         group.ledger.record_abort(txn_id)
     return False, b"\0"
+
+
+def _require_given_up(group: Group, pin: TransactionId) -> None:
+    """While its session lives, only the client knows that no write depends on a pin."""
+    if pin.number not in group.ledger.aborted.get(pin.session, []):
+        raise Refused(ErrorCode.CONFLICT)
 
 
 def _is_decidable(state: State, txn_id: TransactionId) -> bool:

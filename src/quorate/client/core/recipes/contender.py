@@ -27,7 +27,7 @@ Invariants:
     * a hold that ends while its work runs keeps its znode until the work ends, or for one lease
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
@@ -82,6 +82,8 @@ class ContenderCore(Participant):
     Attributes:
         lost: why the hold was lost; "" if it was not.
         worker: the task or thread whose work the hold protects, until ``leave``; opaque.
+        writes: for each guarded write that its session does not order before the release, the
+            steps after which that write cannot take effect.
         work_due_ms: once the hold has ended, until when the znode waits for that work.
         was_blocked: it has seen contenders that it must wait for, or was withheld.
         was_withheld: a restored cluster has refused its znode, since an old holder may remain.
@@ -110,6 +112,7 @@ class ContenderCore(Participant):
         self.shared, self.permits, self.delay_ms, self.wait = shared, permits, delay_ms, wait
         self.lost = ""
         self.worker: object = None
+        self.writes: dict[object, Callable[[], Steps[None]]] = {}
         self.work_due_ms = self._ended_ms = 0
         self.was_blocked = False
         self._chosen_prefix = ""  # for the first create, if ``understudy`` has chosen it
@@ -595,6 +598,8 @@ class ContenderCore(Participant):
             due_ms = self._ended_ms + self.core.session.timeout_ms // MARGIN_PARTS
             while not self.wants_out and self.core.now_ms < due_ms:
                 yield due_ms
-        elif self.delay_ms and self._name:
+        for outlast in list(self.writes.values()):
+            yield from outlast()
+        if not self.lost and self.delay_ms and self._name:
             yield from self._delete(layout.marker_of(self._name, self.delay_ms))
         yield from super()._delete_own()
