@@ -299,6 +299,23 @@ async def test_only_a_set_takes_a_permit_from_its_holder(ann, bob, cls):
         await ann.object("/s", cls).release(permit)
 
 
+@semaphores
+@in_virtual_time(objects=OBJECTS)
+async def test_one_transaction_can_empty_and_delete_a_held_object(ann, bob, cls):
+    """No waiter gets a permit in between."""
+    await ann.object("/s", cls).acquire()
+    waiting = asyncio.ensure_future(ann.object("/s", cls).acquire())
+    assert await is_waiting(waiting)
+    change = bob.transaction()
+    change.set("/s", b"\x80")
+    for name in await bob.children("/s"):
+        change.delete(f"/s/{name}")
+    change.delete("/s")
+    await change.commit()
+    with pytest.raises(quorate.OutcomeUnknown):
+        await waiting
+
+
 def counts_from_one_again(patches):
     for module in (calls, runner):
         patches.put(module, "above_deleted", lambda new, *_: new)
