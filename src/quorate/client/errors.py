@@ -241,8 +241,8 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.NOT_EMPTY: (
         NotEmpty,
         (
-            "it has children, or is a lock, semaphore or queue object with holders; release those "
-            "first, or delete it with recursive=True and force=True"
+            "it has children. A lock, semaphore or queue object may have holders instead; release "
+            "those first, or delete it with recursive=True and force=True"
         ),
     ),
     ErrorCode.NO_AUTH: (
