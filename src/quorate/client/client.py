@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
 from quorate.client.config.address import (
@@ -37,6 +37,7 @@ from quorate.client.errors import (
     shown_path,
 )
 from quorate.client.feed import Feed
+from quorate.client.guards import GUARD
 from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.jobs.schedule import schedule_of
 from quorate.client.naming import keyed
@@ -47,6 +48,7 @@ from quorate.client.recipes.cache import Cache
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes, get_or_none, last_change
+from quorate.client.recipes.guarded import write, write_all
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.inheriting import ensure_inheriting, is_present, resolved
 from quorate.client.recipes.job import Job
@@ -86,6 +88,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 S = TypeVar("S", bound=Shared)
 
+_WRITE: Final = requests.Kind.WRITE
+
 
 class Client:
     """A session with the service. Made by ``connect``; use it from as many tasks as you like.
@@ -96,7 +100,8 @@ class Client:
 
     Every method may raise ``Unreachable`` or ``ConnectionLost`` when no node answers in time,
     ``SessionExpired`` when the session ended, and ``UsageError`` for invalid arguments. A call
-    that takes longer than its ``timeout_ms`` raises ``TimedOut``.
+    that takes longer than its ``timeout_ms`` raises ``TimedOut``. A write in the block of a lost
+    lock, term or job run raises ``HoldLostBefore``.
     """
 
     _was_opened = False
@@ -1074,15 +1079,17 @@ class Client:
     def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> Awaitable[T]:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
+        if request.kind is _WRITE and GUARD.get() is not None:
+            return write(self._engine, request)
         return self._engine.call(request)
 
     async def _call_if(
         self,
         condition: requests.Request[None],
-        write: requests.Request[T],
+        request: requests.Request[T],
         timeout_ms: Duration | None,
     ) -> T:
-        multi = conditional(write, condition)
+        multi = conditional(request, condition)
         multi.due_ms = self._due(timeout_ms)
         return cast("T", (await call_multi(self._engine, multi))[1])
 
@@ -1091,6 +1098,8 @@ class Client:
     ) -> list[T | QuorateError]:
         for request in asked:
             request.due_ms = due_ms
+        if asked and asked[0].kind is _WRITE and GUARD.get() is not None:
+            return await write_all(self._engine, asked)
         return await self._engine.call_all(asked)
 
 

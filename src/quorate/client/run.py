@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 from quorate.client.config.address import Duration, milliseconds
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.driver import Loop
+from quorate.client.guards import EnteredBlock, unguarded
 from quorate.client.recipes.hold import Hold
 from quorate.errors import UsageError
 from quorate.protocol.job_record import Entry
@@ -32,6 +33,7 @@ class RunHold(_EitherHold):
 
     def __init__(self, engine: Any, contender: ContenderCore) -> None:
         super().__init__(engine, contender)
+        self.block = EnteredBlock(engine, contender)
         self._over = threading.Event()
         self._lost = ""
         self._listeners: dict[Callable[[], None], None] = {}
@@ -52,6 +54,7 @@ class RunHold(_EitherHold):
         given: object = call
         if not callable(given) or inspect.iscoroutinefunction(given):
             raise UsageError(f"on_lost takes a plain function without arguments, not {call!r}")
+        call = unguarded(call)
         start = threading.Thread(target=call, name="quorate-on-lost", daemon=True).start
         deliver = _on_this_loop(call) if _is_task() else start
         self._listen(lambda: deliver() if self._lost else None)
@@ -66,16 +69,24 @@ class RunHold(_EitherHold):
     def release(self) -> Any:
         """Mark this hold as over. The next run still waits until the job's function returns."""
         self.end()
+        self.end_block()
         return asyncio.sleep(0) if _is_task() else None
 
     def end(self, reason: str = "") -> None:
         """Mark this hold as over, and as lost if there is a reason. The job keeps its lock."""
         with self._mutex:
             self._lost = self.lost or reason
+            if self._lost and self.block.verdict is None:
+                self.block.verdict = self._lost
             self._over.set()
             listeners, self._listeners = self._listeners, {}
         for listener in list(listeners):
             listener()
+
+    def end_block(self) -> None:
+        """Stop guarding the writes of the run's tasks and threads, unless the hold was lost."""
+        if self.block.verdict is None:
+            self.block.verdict = self.block.doubt()
 
     def _listen(self, listener: Callable[[], None]) -> None:
         with self._mutex:

@@ -24,7 +24,9 @@ from quorate.client.errors import (
     error_of,
     shown_path,
 )
+from quorate.client.guards import GUARD
 from quorate.client.placement import core_of
+from quorate.client.recipes.guarded import write
 from quorate.client.recipes.hold import Hold
 from quorate.client.values import OPEN_ACL, AclEntry, Created, Stat, Znode
 from quorate.errors import QuorateError, UsageError
@@ -220,7 +222,8 @@ class Transaction:
         Raises:
             Refused: the error of the part that was refused; nothing happened.
             Conflict: something that it read has changed; nothing happened.
-            HoldLostBefore: the hold given as ``under`` is over; nothing happened.
+            HoldLostBefore: the hold given as ``under`` is over, or that of an enclosing block is
+                lost; nothing happened.
         """
         draft, results = self._draft, self._results
         self._begin()
@@ -356,6 +359,8 @@ async def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat |
         if CALLS_OVERLAP:  # waiting would reorder calls; the core checks when it connects
             break
         await discover_service(engine, multi.due_ms)
+    if multi.kind is requests.Kind.WRITE and GUARD.get() is not None:
+        return await write(engine, multi)
     return await engine.call(multi)
 
 

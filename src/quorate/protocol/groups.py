@@ -77,7 +77,8 @@ class TransactionId(NamedTuple):
     Attributes:
         home: the group that decides it.
         session: the client's commit session there; no other may send the ``decide``.
-        number: unique in that session; under an access policy it is ``signed``.
+        number: unique in that session; under an access policy it is ``signed``. It is negative for
+            a pin (``client/core/groups/pins.py``), which names the main session instead.
     """
 
     home: int

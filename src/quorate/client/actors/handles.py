@@ -29,6 +29,7 @@ from quorate.client.core.actors.receipts import fingerprint_of, receipt_for
 from quorate.client.core.actors.wire import Reply
 from quorate.client.driver import Driver
 from quorate.client.environment import Environment
+from quorate.client.guards import require_holds
 from quorate.errors import UsageError
 from quorate.objects.interface import Interface, Method, interface_of
 from quorate.protocol.actor_layout import KEY_BYTES_MAX
@@ -383,13 +384,13 @@ def posting(
             f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
         )
     message, due_ms = message_of(stub, args, kwargs, span), scope.engine.due(stub.target.timeout_ms)
-    running = RUNNING.get()
+    running, guard = RUNNING.get(), require_holds(f"send {stub!r}")
 
     async def post(driver: Driver) -> None:
         host = host_of(driver, scope.root)
         # A command's message commits with its state, or each retry of the command would send it.
         if not (running and running.caller is host.caller and running.send(message)):
-            await host.post(message, due_ms)
+            await host.post(message, due_ms, guard)
 
     return post
 

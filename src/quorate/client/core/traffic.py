@@ -14,6 +14,7 @@ Invariants:
       it (and later ones only if it had to be sent again)
     * only users' commands are in flight behind a user's command, and no write behind an unnumbered
       command: the service cannot keep others from overtaking it
+    * a guarded write is first sent only while none of its holds is lost (``guard.py``)
     * a request is finished exactly once, or cancelled
     * at most ``outstanding_max`` requests are in flight; only callers bound the queue
 """
@@ -312,6 +313,8 @@ class Traffic:
                 pass
             elif len(request.body) > body_bytes_max:
                 self._refuse_as_too_large(request)
+            elif request.guard is not None and self._is_refused(request):
+                pass
             else:
                 if not request.sendings:
                     request.sent_ms = now_ms
@@ -334,6 +337,15 @@ class Traffic:
                 self.send(request)
                 capacity -= 1
             queue.popleft()
+
+    def _is_refused(self, request: Request[Any]) -> bool:
+        """Fail an unsent write if one of its holds is lost; a sent one precedes their release."""
+        if request.guard is None or request.sendings:
+            return False
+        if (refusal := request.guard.refusal(request)) is None:
+            return False
+        self.finish(request, None, refusal)
+        return True
 
     def _renew_deadlines(self, now_ms: int) -> None:
         """Keep a queue from timing out that advances by one round trip at a time."""
@@ -548,6 +560,8 @@ class Traffic:
                 continue
             if must_fail or request.sendings or request.is_bound or request.is_ephemeral:
                 must_fail |= request.origin is _CALLER
+                if self._is_refused(request):
+                    continue
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
                 error = expired(
                     f"{request.name} {shown_path(request.path)}: the session has expired"

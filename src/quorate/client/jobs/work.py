@@ -13,7 +13,7 @@ import traceback
 from abc import ABC, abstractmethod
 from annotationlib import Format
 from collections.abc import Awaitable, Callable, Coroutine
-from contextvars import Context, copy_context
+from contextvars import Context
 from datetime import timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -26,6 +26,7 @@ from quorate.client.core.jobs.term import Claim
 from quorate.client.core.recipes.participant import Stage
 from quorate.client.driver import Loop
 from quorate.client.errors import HoldLost
+from quorate.client.guards import unguarded_context
 from quorate.client.hooks.executor_calls import ExecutorCalls
 from quorate.client.hooks.job_threads import Cancellable
 from quorate.client.hooks.pairing import JOB_CONTENDER
@@ -69,7 +70,7 @@ class Worker(ABC):
     def __init__(self, engine: Any, job: JobCore, work: Work) -> None:
         self.engine, self.job = engine, job
         self._work = work
-        self._context = copy_context()
+        self._context = unguarded_context()
         self._pid = os.getpid()
         self._claim: Claim | None = None
         self._run: Run | None = None
@@ -133,6 +134,7 @@ class Worker(ABC):
         self._call = Cancellable() if claim.limit_ms else None
         context = self._context.copy()
         context.run(JOB_CONTENDER.set, claim.term)
+        context.run(run.hold.block.enter)
         self._start(run, context)
 
     def _start_span(self, run: Run) -> tracing.Span:
@@ -185,6 +187,7 @@ class Worker(ABC):
         text = where = ""
         try:
             run.hold.end()
+            run.hold.end_block()
             assert self._claim is not None
             is_cancelled = isinstance(error, asyncio.CancelledError)
             is_overrun = is_cancelled and self._claim.overrun

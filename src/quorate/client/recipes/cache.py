@@ -24,6 +24,7 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     shown_path,
 )
+from quorate.client.guards import require_holds
 from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.races import Races
 from quorate.client.recipes.hold import Hold
@@ -156,6 +157,7 @@ class Cache:
         races, redirections = Races(self._engine, due_ms), 0
         while True:
             self._caching.require_open()
+            require_holds(f"write {shown_path(self.path)}")
             writer = Writer(
                 self._wire_path, self._lock, self._engine.own_note(), self._engine.detach
             )

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, ParamSpec, Self, TypeVar, cast, overload
 from zoneinfo import ZoneInfo
 
 from quorate.client.config.address import (
@@ -36,6 +36,7 @@ from quorate.client.errors import (
     as_unknown,
     shown_path,
 )
+from quorate.client.guards import GUARD
 from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.jobs.schedule import schedule_of
 from quorate.client.naming import keyed
@@ -49,6 +50,7 @@ from quorate.client.sync.recipes.cache import Cache
 from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes, get_or_none, last_change
+from quorate.client.sync.recipes.guarded import write, write_all
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import ensure_inheriting, is_present, resolved
 from quorate.client.sync.recipes.job import Job
@@ -87,6 +89,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 S = TypeVar("S", bound=Shared)
 
+_WRITE: Final = requests.Kind.WRITE
+
 
 class Client:
     """A session with the service. Made by ``connect``; use it from as many threads as you like.
@@ -97,7 +101,8 @@ class Client:
 
     Every method may raise ``Unreachable`` or ``ConnectionLost`` when no node answers in time,
     ``SessionExpired`` when the session ended, and ``UsageError`` for invalid arguments. A call
-    that takes longer than its ``timeout_ms`` raises ``TimedOut``.
+    that takes longer than its ``timeout_ms`` raises ``TimedOut``. A write in the block of a lost
+    lock, term or job run raises ``HoldLostBefore``.
     """
 
     _was_opened = False
@@ -1052,15 +1057,17 @@ class Client:
     def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> T:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
+        if request.kind is _WRITE and GUARD.get() is not None:
+            return write(self._engine, request)
         return self._engine.call(request)
 
     def _call_if(
         self,
         condition: requests.Request[None],
-        write: requests.Request[T],
+        request: requests.Request[T],
         timeout_ms: Duration | None,
     ) -> T:
-        multi = conditional(write, condition)
+        multi = conditional(request, condition)
         multi.due_ms = self._due(timeout_ms)
         return cast("T", (call_multi(self._engine, multi))[1])
 
@@ -1069,6 +1076,8 @@ class Client:
     ) -> list[T | QuorateError]:
         for request in asked:
             request.due_ms = due_ms
+        if asked and asked[0].kind is _WRITE and GUARD.get() is not None:
+            return write_all(self._engine, asked)
         return self._engine.call_all(asked)
 
 

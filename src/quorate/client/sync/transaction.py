@@ -23,9 +23,11 @@ from quorate.client.errors import (
     error_of,
     shown_path,
 )
+from quorate.client.guards import GUARD
 from quorate.client.placement import core_of
 from quorate.client.sync.caller import CALLS_OVERLAP, checked_work
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.guarded import write
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.values import OPEN_ACL, AclEntry, Created, Stat, Znode
 from quorate.errors import QuorateError, UsageError
@@ -221,7 +223,8 @@ class Transaction:
         Raises:
             Refused: the error of the part that was refused; nothing happened.
             Conflict: something that it read has changed; nothing happened.
-            HoldLostBefore: the hold given as ``under`` is over; nothing happened.
+            HoldLostBefore: the hold given as ``under`` is over, or that of an enclosing block is
+                lost; nothing happened.
         """
         draft, results = self._draft, self._results
         self._begin()
@@ -357,6 +360,8 @@ def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]
         if CALLS_OVERLAP:  # waiting would reorder calls; the core checks when it connects
             break
         discover_service(engine, multi.due_ms)
+    if multi.kind is requests.Kind.WRITE and GUARD.get() is not None:
+        return write(engine, multi)
     return engine.call(multi)
 
 

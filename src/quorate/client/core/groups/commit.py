@@ -25,6 +25,7 @@ from quorate.client.errors import (
     Conflict,
     ConnectionLost,
     ExpiredBefore,
+    HoldLostBefore,
     Moved,
     SessionExpired,
     TimedOut,
@@ -54,6 +55,7 @@ class Part(NamedTuple):
 
     Attributes:
         position: its index in the caller's multi; one operation may be split into several parts.
+            It is negative for the check of a hold in whose block the caller is.
         is_guard: it is the check that the caller still holds its lock.
     """
 
@@ -121,7 +123,7 @@ class Committer:
         while True:
             began_ms = context.now_ms
             try:
-                parts = yield from split()
+                parts = self._with_guard(caller, (yield from split()))
                 chosen = home or self._home(parts, conflict is not None)
                 return (yield from self._attempt(caller, parts, chosen, expiries))
             except (Conflict, Moved) as error:
@@ -140,6 +142,20 @@ class Committer:
             yield Pause(pause_ms)
             if context.is_closing:
                 raise ClientClosed(f"{caller.name}: the client was closed")
+
+    def _with_guard(self, caller: Request[Any], parts: list[Part]) -> list[Part]:
+        """Add the checks of this client's holds that guard the caller's write."""
+        if caller.guard is None:
+            return parts
+        if refusal := caller.guard.refusal(caller):
+            raise refusal
+        checks = [
+            Part(self._context.shards.owner_of(holder.wire_parent), holder.guard(), -1, True)
+            for holder in caller.guard.holders()
+            if self._context.owns(holder)
+        ]
+        at = int(parts[0].is_guard)  # that one has chosen the home
+        return [*parts[:at], *checks, *parts[at:]]
 
     def _home(self, parts: list[Part], is_contended: bool) -> int:
         if parts[0].is_guard:  # a hold must be valid at the instant of the decision
@@ -192,7 +208,7 @@ class Committer:
         Otherwise dry-run the home's operations if an error of theirs would be the one to report.
         """
         parts, forgets, role = attempt.of(txn.home), [], Role.COMMIT
-        is_acl = parts[-1].opcode == OpCode.SET_ACL  # a multi cannot contain setACL
+        is_acl = any(part.opcode == OpCode.SET_ACL for part in parts)  # no multi can have that
         if not (attempt.others or is_acl):  # a multi may wait, so it needs the main session
             request, role = messages.multi(parts, due_ms), Role.MAIN
         elif attempt.are_all_prepared():
@@ -307,6 +323,9 @@ class _Attempt:
             raise min(failures, key=lambda error: isinstance(error, (Conflict, Moved)))
         if refusal is not None:
             part, code = refusal
+            if part.position < 0:
+                reason = f"the znode of its hold, {part.request.path}, is gone"
+                raise HoldLostBefore(f"{caller.name}: it was not done, because {reason}")
             if isinstance(caller, Multi):
                 raise caller.error_at(part.position, code)
             raise error_of(code, caller.name, caller.path)
@@ -326,7 +345,7 @@ class _Attempt:
             assert isinstance(answer, Applied)
             rows[group] = iter([(value, answer.zxid) for value in answer.values])
         merged = [(part, next(rows[part.group])) for part in self._parts]
-        return [(part, value, zxid) for part, (value, zxid) in merged]
+        return [(part, value, zxid) for part, (value, zxid) in merged if part.position >= 0]
 
     def _refusal(self) -> tuple[Part, int] | None:
         """Return the refused operation that should be reported, with its error code; or None."""

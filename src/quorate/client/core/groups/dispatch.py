@@ -6,6 +6,7 @@ proves that a request has not happened, and lets it go elsewhere as a new comman
 Invariants:
     * a request does not overtake an earlier one that may still be sent on to the same group
     * a write that was submitted under a hold is not sent once that hold's lease or session is lost
+    * a guarded write is submitted only to the session of its holds, or under their pins
 """
 
 from typing import Any, Final, TypeAlias
@@ -13,6 +14,7 @@ from typing import Any, Final, TypeAlias
 from quorate.client.core import requests
 from quorate.client.core.groups.listing import await_map
 from quorate.client.core.groups.messages import owner_of
+from quorate.client.core.groups.pins import Pin, Pins
 from quorate.client.core.groups.procedure import Context, Procedure, Role, Send
 from quorate.client.core.groups.procedures import Procedures, refusal
 from quorate.client.core.groups.runner import ProcedureRunner
@@ -20,11 +22,13 @@ from quorate.client.core.groups.sessions import Sessions
 from quorate.client.core.groups.siblings import SYNC_PATH
 from quorate.client.core.groups.snapshots import Snapshots
 from quorate.client.core.groups.watches import Watches
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import SessionCore
 from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, shown_path
 from quorate.client.values import State
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, UsageError
+from quorate.objects.wire import PARKED
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.shards import OWN_GROUP
 from quorate.protocol.zookeeper import OpCode
@@ -61,13 +65,15 @@ class _Call:
         core: the session it was submitted to; None if it is deferred or a procedure handles it.
         version: the version of the shard map by which it was routed.
         backoff_ms, retry_ms: after ``Moved`` without a newer map: how long it waits, until when.
+        pins: by holder, what keeps its znode for this write.
     """
 
-    __slots__ = ("backoff_ms", "core", "relies_on", "retry_ms", "version")
+    __slots__ = ("backoff_ms", "core", "pins", "relies_on", "retry_ms", "version")
 
     def __init__(self, relies_on: tuple[SessionCore, ...]) -> None:
         self.relies_on = relies_on
         self.core: SessionCore | None = None
+        self.pins: dict[ContenderCore, Pin] | None = None
         self.version = self.backoff_ms = self.retry_ms = 0
 
 
@@ -87,6 +93,7 @@ class Dispatch:
         self.needs_release = False
         self._context = context
         self._procedures, self._snapshots = Procedures(context), Snapshots(context)
+        self._pins = Pins(context, sessions, self._ask_for_release)
         self._sessions, self._runner, self._watches = sessions, runner, watches
         self._timeout_ms = sessions.entry.settings.request_timeout_ms
         self._calls: dict[Request[Any], _Call] = {}  # in the order of submission
@@ -119,7 +126,9 @@ class Dispatch:
 
     def forget(self, request: Request[Any]) -> None:
         """Stop tracking a request that was answered or cancelled."""
-        self._calls.pop(request, None)
+        call = self._calls.pop(request, None)
+        if call is not None and call.pins:
+            self._unpin(request, call, is_answered=False)
         if self._blocked or self.deferred:
             self.deferred.pop(request, None)
             self.needs_release = True
@@ -159,11 +168,59 @@ class Dispatch:
         call.version = sessions.shards.version
         group = self._route(request)
         if not isinstance(group, int):
+            self._unpin(request, call, is_answered=True)
             self._runner.start(group, request)
             return
-        core = call.core = sessions.main(group)
+        core = sessions.main(group)
+        if request.guard is not None and not self._is_guarded_in(core, request, call):
+            self.deferred[request] = call
+            self._blocked.add(self._target_of(request))
+            return
+        call.core = core
         core.submit(request, sessions.now_ms)
         request.deadline_ms = deadline_ms
+
+    # ---- writes under holds --------------------------------------------------------------------
+
+    def _ask_for_release(self) -> None:
+        self.needs_release = True
+        self._sessions.main(self._sessions.entry_group)  # so that the router's turn goes on
+
+    def _is_guarded_in(self, core: SessionCore, write: Request[Any], call: _Call) -> bool:
+        """Whether the write's holds would outlast it in this session. Fails it if one is lost."""
+        assert write.guard is not None
+        errors = [write.guard.refusal(write), *(pin.error for pin in (call.pins or {}).values())]
+        if error := next(filter(None, errors), None):
+            self._sessions.main(self._sessions.entry_group).traffic.finish(write, None, error)
+            return False
+        is_guarded = all(pin.txn for pin in self._pin(core, write, call))
+        if any(each.core is core and each.is_unclaimed for each in write.guard.holders()):
+            call.retry_ms = self._sessions.now_ms + BACKOFF_MS_MIN  # no session has its znode yet
+            return False
+        return is_guarded
+
+    def _pin(self, core: SessionCore, write: Request[Any], call: _Call) -> list[Pin]:
+        """Join a pin for each hold of a write that this client has in another session."""
+        assert write.guard is not None
+        old, pins = call.pins or {}, {}
+        for holder in write.guard.holders():
+            if holder.core is not core and self._context.owns(holder):
+                pin = old.get(holder)
+                if pin is not None and pin.core is core and not pin.is_stale:
+                    pins[holder] = old.pop(holder)
+                else:
+                    pins[holder] = self._pins.join(holder, core, write)
+        self._unpin(write, call, is_answered=False)
+        call.pins = pins
+        return list(pins.values())
+
+    def _unpin(
+        self, write: Request[Any], call: _Call, *, is_answered: bool, value: object = None
+    ) -> None:
+        is_blocked = write.callee is not None and isinstance(value, bytes) and value[:1] == PARKED
+        for pin in (call.pins or {}).values():
+            pin.leave(write, is_answered=is_answered, is_blocked=is_blocked)
+        call.pins = None
 
     # ---- requests that no single path decides --------------------------------------------------
 
@@ -233,8 +290,11 @@ class Dispatch:
         """Return the results to deliver to callers; keep the requests that must be rerouted."""
         results, version = [], self._sessions.shards.version
         for result in finished:
-            request, _, error = result
+            request, value, error = result
             call = self._calls.get(request)
+            if call is not None and call.pins:
+                is_answered = not isinstance(error, OutcomeUnknown)
+                self._unpin(request, call, is_answered=is_answered, value=value)
             if call is None:
                 if request.kind is Kind.AUTH and error is None:
                     self._sessions.share_credentials(request.body)
@@ -294,6 +354,8 @@ class Dispatch:
             if is_new_map or call.retry_ms <= self._sessions.now_ms:
                 call.retry_ms = 0
             if call.core is not None:
+                if is_new_map and request.guard is not None and not call.pins:
+                    self._pin(call.core, request, call)  # its lock may have moved away
                 if call.core.group != group:
                     self.await_answer(request, call, group)
             elif request in self.deferred:
@@ -327,6 +389,10 @@ class Dispatch:
             if not request.sendings or (core is not None and core.state is not State.CONNECTED):
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
                 reason = f"the session in group {lost.group} has expired, or its holds were lost"
+                refusal = request.guard and not request.sendings and request.guard.refusal(request)
+                if refusal and not request.is_settled:
+                    entry = self._sessions.main(self._sessions.entry_group)
+                    entry.traffic.finish(request, None, refusal)
                 self._fail(request, expired, reason)
 
     def _fail(self, request: Request[Any], kind: type[QuorateError], reason: str) -> None:
@@ -357,6 +423,8 @@ class Dispatch:
                     if call.backoff_ms
                     else f"earlier requests for {group} still wait at the path's former group"
                 )
+                if call.pins:
+                    reason = f"{group}, or the group of a lock that guards it, does not answer"
                 self._fail(
                     request, Unreachable, f"no answer within {self._timeout_ms} ms; {reason}"
                 )

@@ -9,6 +9,7 @@ from enum import IntEnum
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from quorate.client.core.host_selector import Rng
+from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.errors import QuorateError
 from quorate.protocol.directory import Directory
@@ -119,6 +120,10 @@ class Context(Protocol):
     @property
     def is_closing(self) -> bool:
         """Whether the client is being closed: finish what is begun, and begin nothing."""
+        ...
+
+    def owns(self, participant: Participant) -> bool:
+        """Whether a participant, such as a holder, runs in a session of this client."""
         ...
 
     def sign(self, home: int, number: int) -> int:

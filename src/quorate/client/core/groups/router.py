@@ -120,6 +120,10 @@ class Router:
         """The addresses of each group's nodes, in the newest version that any node has sent."""
         return self._sessions.directory
 
+    def owns(self, participant: Participant) -> bool:
+        """Whether a participant, such as a holder, runs in a session of this client."""
+        return participant.core in self.cores
+
     def sign(self, home: int, number: int) -> int:
         """A transaction's number as it is sent, once the commit session at its home is open."""
         core = self._sessions.session_for(home, Role.COMMIT)

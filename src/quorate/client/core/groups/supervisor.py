@@ -25,6 +25,7 @@ from quorate.client.core.groups.procedure import (
     ask,
     raise_if_failed,
 )
+from quorate.client.errors import Conflict
 from quorate.errors import QuorateError
 from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX, Pending, TransactionId, name_of
 from quorate.protocol.reconciling import GroupReport
@@ -131,7 +132,13 @@ class Supervisor:
 
     def _resolve(self, txn: TransactionId) -> Procedure[str]:
         """Commit or abort a transaction prepared in this group, as its deciding group says."""
-        is_committed, mark = yield from self._outcome(txn)
+        try:
+            is_committed, mark = yield from self._outcome(txn)
+        except Conflict:
+            if txn.number >= 0:
+                raise
+            yield Pause(RETRY_MS)  # a pin, on which a write may still depend (``pins.py``)
+            return ""
         if is_committed:
             yield from self._before_finish(txn, bytes([self._group]))
         request = messages.finish(txn, (), self._due_ms, commit=is_committed, mark=mark)

@@ -2,10 +2,12 @@
 """The ``with`` blocks of a lock: each releases its own hold, and reports its loss."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 from quorate.client.core.recipes.participant import Participant, Stage
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, shown_path
+from quorate.client.guards import EnteredBlock
 from quorate.client.hooks.pairing import Exit, Pairing
 from quorate.client.hooks.statements import Statement, watched_exit
 from quorate.client.sync.caller import Interruption, current
@@ -19,6 +21,7 @@ H = TypeVar("H", bound=Hold | None)
 class _Block(NamedTuple):
     hold: Hold
     interruption: Interruption
+    guard: EnteredBlock
 
     @property
     def lost(self) -> str:
@@ -49,9 +52,12 @@ class Blocks:
             )
         hold = attempt(caller, statement)
         try:  # no call may come before this: a signal handler can raise in any
-            block = _Block(hold, Interruption(hold)) if isinstance(hold, Hold) else None
-            if block:
+            block = None
+            if isinstance(hold, Hold):
+                block = _Block(hold, Interruption(hold), EnteredBlock(hold.engine, hold.contender))
                 statement.on_end(block.interruption.giving_up())
+                statement.also_on_end(partial(setattr, block.guard, "has_ended", True))
+                block.guard.enter()
             self._pairing.enter(block, caller, statement)
         except BaseException:
             if isinstance(hold, Hold):
@@ -70,9 +76,11 @@ class Blocks:
             blocks = [block for block in ended if block]
             interrupted = [block.interruption.end(error) for block in blocks]
             for block in blocks:
+                block.guard.exit()
                 _release(block)
         except BaseException:
             for block in filter(None, self._pairing.exit(caller or current(), decided).ended):
+                block.guard.has_ended = True
                 block.interruption.give_up()
             raise
         # The release has checked the lease once more.

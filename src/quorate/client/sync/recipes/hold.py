@@ -3,7 +3,9 @@
 
 import inspect
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 
+from quorate.client import guards
 from quorate.client.config.address import Duration
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.lock_spans import HoldSpan
@@ -52,7 +54,14 @@ class Hold:
         given: object = call
         if not callable(given) or inspect.iscoroutinefunction(given):
             raise UsageError(f"on_lost takes a plain function without arguments, not {call!r}")
-        self.engine.on_lost(self.contender, call)
+        self.engine.on_lost(self.contender, guards.unguarded(call))
+
+    def outside(self) -> AbstractContextManager[None]:
+        """Write without this hold's guard, even after its loss: ``with hold.outside():``.
+
+        That includes the tasks that are started there. The holds of other blocks still guard.
+        """
+        return guards.outside(self.contender)
 
     def wait_over(self, *, timeout_ms: Duration | None = None) -> bool:
         """Wait until the hold is lost or released; return False if it outlasts the timeout."""

@@ -2,14 +2,17 @@
 """Handles of replicated objects (docs/guides/objects.md)."""
 
 from collections.abc import Callable, Sequence
-from functools import wraps
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from quorate.client.config.address import Duration, encode_path
 from quorate.client.core import requests
+from quorate.client.core.guard import withdraw
 from quorate.client.core.put_off import PAUSE_MIN_MS, next_pause_ms
 from quorate.client.core.recipes import calls
+from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
+from quorate.client.guards import GUARD, require_holds
 from quorate.client.sync.engine import Engine
 from quorate.client.values import OPEN_ACL, AclEntry, State
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
@@ -69,11 +72,16 @@ class ObjectLink:
         self._callees[name] = callee
         return callee
 
-    def command(self, name: bytes, asked: bytes) -> bytes:
+    def command(
+        self, name: bytes, asked: bytes, prepare: Callable[[Any, int], None] | None = None
+    ) -> bytes:
         """Send the encoded command ``asked`` to the class ``name``; wait for its final answer.
 
         The session resends a command that is put off. This loop is for one that was parked.
+        ``prepare`` gets each request and its token first.
         """
+        if prepare is None and GUARD.get() is not None:
+            return self._guarded_command(name, asked)
         engine, due_ms = self._engine, self._begin()
         callee = self._callees.get(name) or self._callee(name)
         while True:
@@ -82,6 +90,8 @@ class ObjectLink:
             request.due_ms, request.callee = due_ms, callee
             request.answer_bytes += self._answer_bytes
             request.is_ephemeral = self.has_session_leases
+            if prepare is not None:
+                prepare(request, token)
             try:
                 answer = engine.call(request)
             except NoNode:  # the session could not create the parents; this raises the reason
@@ -116,6 +126,24 @@ class ObjectLink:
                 )
             if tag != WITHDRAWN:
                 return answer
+
+    def _guarded_command(self, name: bytes, asked: bytes) -> bytes:
+        """A blocked command runs out of its session's order, so its holders must know of it."""
+        noted: list[tuple[ContenderCore, requests.Request[bytes]]] = []
+
+        def prepare(request: requests.Request[bytes], token: int) -> None:
+            guard = request.guard = require_holds(f"call {shown_path(self.path)}")
+            for block in guard.blocks if guard else ():
+                if block.engine is self._engine:
+                    holder = block.holder
+                    noted.append((holder, request))
+                    holder.writes[request] = partial(withdraw, holder, request, token, self._root)
+
+        try:
+            return self.command(name, asked, prepare)
+        finally:
+            for holder, request in noted:
+                holder.writes.pop(request, None)
 
     def _withdraw(self, token: int, asked: bytes) -> None:
         """Take back a call whose caller leaves without its answer."""

@@ -1,0 +1,135 @@
+"""Which holds guard the writes of the running code: those of the blocks in its context.
+
+A task, or a thread that gets a copy of the context, inherits them. It stays refused after the block
+of a lost hold has ended. Only the context that entered the block is free again then, even if
+another one ran the exit, as with fixtures and lifespans. A context variable's token tells that
+context from its copies, since only that context can reset it.
+"""
+
+import os
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import Context, ContextVar, Token, copy_context
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.core.guard import Block, Guard, refusal_of
+from quorate.client.core.recipes.contender import ContenderCore
+from quorate.client.core.recipes.participant import Stage
+
+
+class EnteredBlock(Block):
+    """A block, with what only its caller's side knows.
+
+    Attributes:
+        engine: of the client that has the hold.
+        has_ended: its exit has run, in whichever context.
+        strangers: by id, the engines of clients that cannot see the holder's znode.
+    """
+
+    def __init__(self, engine: Any, holder: ContenderCore) -> None:
+        super().__init__(holder)
+        self.engine, self.has_ended = engine, False
+        self.strangers: dict[int, object] = {}
+        self._pid = os.getpid()
+        self._token: Token[None] | None = None
+
+    def enter(self) -> None:
+        """Guard the writes of the current context."""
+        self._token = _ENTRY.set(None)
+        _set([*_valid_blocks(), self])
+
+    def exit(self) -> None:
+        """Stop guarding the current context, and the one that has entered."""
+        self.has_ended = True
+        _set(each for each in _valid_blocks() if each is not self)
+
+    def guards_caller(self) -> bool:
+        """Whether it still guards the current context. After False, the caller must drop it."""
+        if self.is_released or self._pid != os.getpid():  # a forked child cannot follow the hold
+            return False
+        if self.has_ended and (token := self._token) is not None:
+            try:
+                _ENTRY.reset(token)
+            except ValueError, RuntimeError:  # this context is a copy
+                return True
+            self._token = None
+            return False
+        return True
+
+    def doubt(self) -> str:
+        """Why the block may not write, even just after a process pause; "" if it may."""
+        holder = self.holder
+        is_sure = holder.is_sure(self.engine.now_ms())
+        if is_sure or holder.stage is not Stage.HOLDING or self.verdict is not None:
+            return self.lost
+        return holder.core.lease.why_ended
+
+
+class ContextGuard(Guard):
+    """The guard of a context."""
+
+    blocks: tuple[EnteredBlock, ...]
+
+    def is_sure_in(self, session: object, now_ms: int) -> bool:
+        """The common case, in few steps: all holds are sure, and in this session."""
+        for block in self.blocks:
+            holder = block.holder
+            if holder.core is not session or block.verdict is not None:
+                return False
+            if not holder.sure_for_ms(now_ms):
+                return False
+        return True
+
+
+GUARD: Final[ContextVar[ContextGuard | None]] = ContextVar("quorate_guard", default=None)
+_ENTRY: Final[ContextVar[None]] = ContextVar("quorate_entry")
+
+
+def _blocks() -> tuple[EnteredBlock, ...]:
+    guard = GUARD.get()
+    return () if guard is None else guard.blocks
+
+
+def _valid_blocks() -> list[EnteredBlock]:
+    return [block for block in _blocks() if block.guards_caller()]
+
+
+def _set(blocks: Iterable[EnteredBlock]) -> None:
+    kept = tuple(blocks)
+    GUARD.set(ContextGuard(kept) if kept else None)
+
+
+def require_holds(where: str) -> ContextGuard | None:
+    """Return the caller's guard, if any; raise ``HoldLostBefore`` if it may not write."""
+    blocks = _valid_blocks()
+    if len(blocks) != len(_blocks()):
+        _set(blocks)
+    for block in blocks:
+        if reason := block.doubt():
+            raise refusal_of(where, block.holder, reason)
+    return GUARD.get()
+
+
+@contextmanager
+def outside(holder: ContenderCore) -> Iterator[None]:
+    """Take the block of one hold out of the current context, and then put it back."""
+    blocks = _valid_blocks()
+    lifted = [block for block in blocks if block.holder is holder]
+    _set(block for block in blocks if block not in lifted)
+    try:
+        yield
+    finally:
+        _set([*_blocks(), *(block for block in lifted if not block.has_ended)])
+
+
+def unguarded_context() -> Context:
+    """A copy of the current context without its guard, for work that is no part of a block."""
+    context = copy_context()
+    context.run(GUARD.set, None)
+    return context
+
+
+def unguarded(call: Callable[[], object]) -> Callable[[], object]:
+    """A callback that no hold guards, whichever context comes to call it."""
+    return partial(unguarded_context().run, call)
