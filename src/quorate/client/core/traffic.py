@@ -309,12 +309,10 @@ class Traffic:
             request = queue[0]
             if request is stop:
                 return
-            if request.is_settled:
+            if request.is_settled or (request.guard is not None and self._is_refused(request)):
                 pass
             elif len(request.body) > body_bytes_max:
                 self._refuse_as_too_large(request)
-            elif request.guard is not None and self._is_refused(request):
-                pass
             else:
                 if not request.sendings:
                     request.sent_ms = now_ms

@@ -9,7 +9,7 @@ only the hold's lease guards its writes.
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from quorate.client.core import requests
 from quorate.client.core.draft import Part, created_stat
@@ -23,13 +23,11 @@ from quorate.errors import QuorateError, Refused
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
 
-T = TypeVar("T")
-
 _CREATES: Final = frozenset({OpCode.CREATE2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL})
 _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
 
 
-async def write(engine: Engine, request: Request[T]) -> T:
+async def write[T](engine: Engine, request: Request[T]) -> T:
     """Send a write under the caller's guard, if it has one."""
     guard, core = GUARD.get(), engine.core
     if guard is None or (guard.is_sure_in(core, engine.now_ms()) and core.is_own):
@@ -49,7 +47,7 @@ async def write(engine: Engine, request: Request[T]) -> T:
             return cast("T", await _value_of(engine, request, multi, values[len(blocks) :]))
 
 
-async def write_all(engine: Engine, asked: Sequence[Request[T]]) -> list[T | QuorateError]:
+async def write_all[T](engine: Engine, asked: Sequence[Request[T]]) -> list[T | QuorateError]:
     """Pipeline writes under the caller's guard; return the result or error of each, in order."""
     try:
         guard = require_holds(where_of(asked[0].name, asked[0].path))
@@ -72,7 +70,7 @@ async def write_all(engine: Engine, asked: Sequence[Request[T]]) -> list[T | Quo
     return outcomes
 
 
-async def _outcome_of(engine: Engine, request: Request[T]) -> T | QuorateError:
+async def _outcome_of[T](engine: Engine, request: Request[T]) -> T | QuorateError:
     try:
         return await write(engine, request)
     except QuorateError as error:

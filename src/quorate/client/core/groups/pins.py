@@ -35,7 +35,7 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import RETRY_MS, Stage, Steps
 from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore, session_of
-from quorate.client.errors import NoAuth, NoNode, error_of
+from quorate.client.errors import ClientClosed, NoAuth, NoNode, error_of
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.protocol.groups import TransactionId
@@ -121,6 +121,8 @@ class Pins:
             if not (yield from self._try(pin)):
                 yield Pause(RETRY_MS)
         pin.is_ending = True
+        if context.is_closing:
+            pin.error = ClientClosed("the client was closed")
         self._on_change()
         if self._latest.get((holder, pin.core)) is pin:
             del self._latest[holder, pin.core]
