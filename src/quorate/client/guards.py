@@ -120,7 +120,7 @@ def outside(holder: ContenderCore) -> Iterator[None]:
     try:
         yield
     finally:
-        _set([*_blocks(), *(block for block in lifted if not block.has_ended)])
+        _set([*_blocks(), *lifted])
 
 
 def unguarded_context() -> Context:

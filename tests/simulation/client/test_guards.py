@@ -7,12 +7,14 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 
 import quorate
-from quorate.objects.shipped import Queue
 from quorate.client.core.groups.dispatch import Dispatch
+from quorate.objects.classes import register
+from quorate.objects.shipped import Queue
 from quorate.tree.groups import commit
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
 
+OBJECTS = (register(Queue),)
 WRITES = {
     "create": lambda client: client.create("/d/new/a", make_parents=True),
     "ephemeral": lambda client: client.create("/d/new", ephemeral=True),
@@ -65,7 +67,7 @@ async def left_behind(cluster, client, write):
 def test_every_kind_of_write_works_under_a_hold_and_is_refused_after_its_loss(groups):
     """That is so for a task that the block has left behind, and in the client's next session."""
 
-    @in_virtual_time(groups=groups, limit_seconds=600)
+    @in_virtual_time(groups=groups, objects=OBJECTS, limit_seconds=600)
     async def scenario(cluster, ann, bob):
         await prepare(bob)
         before = await seen_by(bob)
@@ -244,7 +246,7 @@ async def test_writes_across_groups_keep_their_order_and_their_results(ann):
 def test_a_blocked_command_of_a_lost_hold_never_runs(groups):
     """The session lives on, and the caller is a task that nobody cancels."""
 
-    @in_virtual_time(groups=groups)
+    @in_virtual_time(groups=groups, objects=OBJECTS)
     async def scenario(ann, bob):
         await prepare(bob)
         with pytest.raises(quorate.HoldLostMeanwhile):
@@ -262,11 +264,11 @@ def test_a_blocked_command_of_a_lost_hold_never_runs(groups):
 
 
 def writes_to_another_group_without_a_pin(patches):
-    patches.setattr(Dispatch, "_pin", lambda *_: [])
+    patches.put(Dispatch, "_pin", lambda *_: [])
 
 
 def aborts_a_pin_of_a_live_session(patches):
-    patches.setattr(commit, "_require_given_up", lambda *_: None)
+    patches.put(commit, "_require_given_up", lambda *_: None)
 
 
 @catches(writes_to_another_group_without_a_pin, aborts_a_pin_of_a_live_session)
@@ -295,7 +297,7 @@ async def test_the_next_holder_waits_for_a_write_on_its_way_to_another_group(clu
     assert (await seen_by(bob))["x"].data == b"next"
 
 
-@in_virtual_time(groups=2)
+@in_virtual_time(groups=2, objects=OBJECTS)
 async def test_a_pin_ends_with_the_sessions_of_a_client_that_is_cut_off(cluster, ann, bob):
     """Its write is blocked in an object, so the pin is open."""
     await prepare(bob)
