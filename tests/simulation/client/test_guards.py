@@ -287,7 +287,7 @@ async def test_the_next_holder_waits_for_a_write_on_its_way_to_another_group(clu
             link = ann._engine._links[ann._engine.router.core_of(b"/d")]
             send, link.write = link.write, delayed.append
             asyncio.get_running_loop().call_later(3, lambda: send(b"".join(delayed)))
-            await ann.set("/d/x", b"late")
+            await asyncio.shield(ann.set("/d/x", b"late"))
 
     delayed = []
     holder = asyncio.create_task(hold())
