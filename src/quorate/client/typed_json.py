@@ -111,6 +111,10 @@ def _unknown_keys(given: Any, value: Any, where: str) -> Iterator[tuple[str, str
     parts: list[tuple[Any, Any, Any]] = []
     if getattr(value, "__pydantic_root_model__", False):
         value = value.root
+    is_unchecked = where != "$" and _is_pydantic(type(value)) and dataclasses.is_dataclass(value)
+    # msgspec takes a dataclass of pydantic for a plain one, and runs no validator.
+    if is_unchecked and _decode_model(type(value), given) != value:
+        raise ValueError(f"`{where}` is changed by validators; make its class a BaseModel")
     if isinstance(given, list) and isinstance(value, (list, tuple, set, frozenset)):
         parts = [(at, *pair) for at, pair in enumerate(zip(given, value, strict=False))]
     elif isinstance(given, dict) and isinstance(value, Mapping):

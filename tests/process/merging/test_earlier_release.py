@@ -1,10 +1,12 @@
-"""A merging value that 0.2.0 has stored, which has no names, is shared with edited classes."""
+"""Merging values that processes of earlier releases have stored, or seal."""
 
 import subprocess
 import sys
 
 import pytest
 
+import quorate
+from quorate.protocol import merging_rows as rows
 from support.harness import PATIENCE, environment
 from support.releases import release_environ
 
@@ -42,6 +44,27 @@ with quorate.connect_sync(sys.argv[1]) as client, client.merging("/edited", Sale
         assert seen == [pair][: int(before)] and now.last[key].siblings() == [pair]
         print(now.counts.so_far()[pair], len(now.counts), len(now.last), flush=True)
 """
+
+
+SEALING = """
+import sys, quorate
+from dataclasses import make_dataclass
+from quorate import merging
+with quorate.connect_sync(sys.argv[1]) as client:
+    try:
+        client.merging("/short", make_dataclass("Sum", [("n", merging.Count)])).seal()
+    except quorate.UsageError:
+        print("refused")
+"""
+
+
+def test_a_client_of_0_3_0_gets_no_short_count_from_a_seal(server):
+    """It does not look for lost replicas, so the node refuses it."""
+    with quorate.connect_sync(server.hosts) as client:
+        client.create("/short", rows.HEAD + rows.encode({rows.REPLICA + b"0" * 16: b"0 0"}))
+    command = [sys.executable, "-c", SEALING, server.hosts]
+    variables = environment() | release_environ("4e41465d")
+    assert subprocess.check_output(command, env=variables, timeout=PATIENCE) == b"refused\n"
 
 
 def test_a_value_without_names_stays_exact_through_an_edit(server):

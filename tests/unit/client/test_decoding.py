@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
+import pydantic
 import pytest
 
 import quorate
@@ -57,6 +58,11 @@ class Rule:
     banned: tuple[str, ...] = ()
 
 
+@pydantic.dataclasses.dataclass
+class Checked:
+    seats: pydantic.PositiveInt
+
+
 class Tagged(msgspec.Struct, tag=True, rename="camel"):
     burst_max: int = 1
     other: int = 2
@@ -69,6 +75,8 @@ class Tagged(msgspec.Struct, tag=True, rename="camel"):
         (Rule, '{"burst": 2, "banned": [], "new": 1}', '{"burst": 2, "burst": 3}'),
         (Rule, "{}", '{"burst": true}'),
         (dict[int, list[Rule]], '{"1": [{}]}', '{"1": [{}, {"baned": ["a"]}]}'),
+        (list[Checked], '[{"seats": 1}]', '[{"seats": 0}]'),
+        (Checked, '{"seats": 1}', '{"seats": "1"}'),
         (frozenset[Rule], '[{"burst": 2}]', '[{"brust": 2}]'),
         (Tagged, '{"type": "Tagged", "burstMax": 2}', '{"type": "Tagged", "burst_max": 2}'),
     ],
