@@ -5,7 +5,6 @@ A method that can suspend runs in an asyncio task. Any other runs at once, which
 
 from asyncio import CancelledError, Task, current_task, get_running_loop
 from collections.abc import Callable, MutableMapping, MutableSequence, Sequence
-from contextvars import copy_context
 from copy import copy as shallow_copy
 from functools import partial
 from typing import Any, Final
@@ -25,6 +24,7 @@ from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.wire import RESULT_BYTES_MAX
 from quorate.client.environment import Environment
+from quorate.client.guards import unguarded_context
 from quorate.client.hooks.executor_calls import ExecutorCalls
 from quorate.errors import OutcomeUnknown, Refused
 from quorate.objects.interface import Method, raised
@@ -60,7 +60,7 @@ class Kind(ActorClass):
 
     def open(self, caller: Caller, engine: Environment) -> None:
         """Adopt the event loop and the context variables of the task that opens the worker."""
-        self.loop, self.context = get_running_loop(), copy_context()
+        self.loop, self.context = get_running_loop(), unguarded_context()
         self.context.run(RUNNING.set, None)
         self.context.run(WORK.set, None)
         self.watched_loop, self.handles = WatchedLoop.of(self.loop), Handles(caller, engine)

@@ -24,6 +24,7 @@ from quorate.client.core.requests import encode_acl
 from quorate.client.dialling import error_text
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed
+from quorate.client.guards import unguarded_context
 from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.values import AclEntry, State
 from quorate.errors import InvalidClass, QuorateError, UsageError
@@ -184,7 +185,8 @@ class Worker:
             program = Program(kind.cls for kind in self._kinds)
             await host.run(core.prepare(program.served, program), due_ms, "worker")
             if has_groups := self._engine.router is not None:
-                self._tasks.append(spreading := asyncio.create_task(self._spread()))
+                spreading = asyncio.create_task(self._spread(), context=unguarded_context())
+                self._tasks.append(spreading)
                 await asyncio.wait([spreading], timeout=SPREAD_MS / 1000)
             if not core.is_stopping:
                 core.start(has_groups=has_groups)

@@ -57,6 +57,11 @@ class EnteredBlock(Block):
             return False
         return True
 
+    def is_near(self, engine: Any) -> bool:
+        """Whether that client is known to use the cluster of the hold."""
+        own = self.engine.core.settings.endpoints
+        return engine is self.engine or not set(own).isdisjoint(engine.core.settings.endpoints)
+
     def doubt(self) -> str:
         """Why the block may not write, even just after a process pause; "" if it may."""
         holder = self.holder

@@ -25,9 +25,9 @@ from quorate.client.core import requests
 from quorate.client.core.actors import receipts
 from quorate.client.core.actors.caller import LOSSES_MAX
 from quorate.client.core.actors.fibers import Steps
-from quorate.client.core.actors.wire import DELETE, Change, Ending, Status
+from quorate.client.core.actors.wire import DELETE, HOLD_IS_GONE, Change, Ending, Status
 from quorate.client.core.recipes.participant import TRANSIENT
-from quorate.client.errors import BadVersion, Conflict, NodeExists, NoNode
+from quorate.client.errors import BadVersion, Conflict, NoAuth, NodeExists, NoNode
 from quorate.errors import QuorateError
 from quorate.objects.wire import RESULT, failed
 from quorate.protocol import actor_records as records
@@ -75,6 +75,7 @@ class Batch:
         self._new_receipts: list[requests.Request[Any]] = []
         self._changes: list[Change] = []
         self._consumed: list[str] = []
+        self._holds: dict[str, None] = {}  # the znodes of the holds that guard its calls
         self._warnings: list[str] = []  # one for each job that is set aside; logged after the save
         self._last_run: MethodRun | None = None  # no earlier run of the batch can have callees
         self._size_bytes, self._has_run = 0, False
@@ -153,6 +154,8 @@ class Batch:
                 record.set_reminder(job.name, job.letter.reminder)
             self._consume(job.mail)
             return True
+        if job.ask is not None:
+            self._holds |= dict.fromkeys(job.ask.holds)
         if job.asked == DELETE and job.ask is not None:
             yield from self._delete(job, executor)
             return False
@@ -320,11 +323,11 @@ class Batch:
             moves_alarm = change is not None and change.alarms[0] != change.alarms[1]
             self.is_publishing = bool(others or record.outbox or self._parts or moves_alarm)
             self._counts["saves"] += 1
-            error = yield from self._hold.commit(parts)
+            error = yield from self._commit(parts)
             if error and not isinstance(error, RETRYABLE) and change and record.is_empty:
                 change.alarms = change.alarms[0], 0  # a full cluster must let an actor be deleted
                 record.is_in_the_way = True
-                error = yield from self._hold.commit(self._operations())
+                error = yield from self._commit(self._operations())
             self.is_publishing = False
         elif must_check:
             error = yield from self._compare_version()
@@ -341,6 +344,15 @@ class Batch:
             self._wakeups.set_alarm(self._actor.key, change.alarms[1])
         self._on_saved(confirm, has_written=bool(parts))
         return None
+
+    def _commit(self, parts: list[requests.Request[Any]]) -> Steps[QuorateError | None]:
+        """Commit, with a check of each hold of the callers that this worker may read."""
+        while True:
+            checks = [requests.check(path.encode(), path, None) for path in self._holds]
+            error = yield from self._hold.commit([*checks, *parts])
+            if not (isinstance(error, NoAuth) and error.path in self._holds):
+                return error
+            del self._holds[error.path]
 
     def _operations(self) -> list[requests.Request[Any]]:
         has_others = self._last_run is not None and self._last_run.changes
@@ -383,6 +395,10 @@ class Batch:
         self.refusals += 1
         if self._has_run and not jobs:  # the save had only the reason for a message's retry
             self.refusals = 0
+            return
+        if len(jobs) == 1 and isinstance(error, NoNode) and error.path in self._holds:
+            self.refusals = 0
+            jobs[0].fail(HOLD_IS_GONE)
             return
         if len(jobs) == 1 and not isinstance(error, RETRYABLE):
             job, reason = jobs[0], f"it cannot be saved: {error}"

@@ -26,12 +26,14 @@ from quorate.client.core.actors.caller import Caller, Then
 from quorate.client.core.actors.host import Stop
 from quorate.client.core.actors.message import Message
 from quorate.client.core.actors.receipts import fingerprint_of, receipt_for
-from quorate.client.core.actors.wire import Reply
+from quorate.client.core.actors.wire import HOLD_IS_GONE, HOLDS_MAX, Reply
 from quorate.client.driver import Driver
 from quorate.client.environment import Environment
-from quorate.client.guards import require_holds
+from quorate.client.errors import HoldLostBefore
+from quorate.client.guards import GUARD, require_holds
 from quorate.errors import UsageError
 from quorate.objects.interface import Interface, Method, interface_of
+from quorate.objects.wire import failed
 from quorate.protocol.actor_layout import KEY_BYTES_MAX
 from quorate.protocol.actor_records import ASKED_BYTES_MAX
 
@@ -43,6 +45,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 TIMEOUT_MS: Final = 30_000
+_HOLD_IS_GONE: Final = failed(HOLD_IS_GONE)
 _SPAN_MS_MAX: Final = 1_000 * 365 * 86_400_000
 
 
@@ -212,7 +215,7 @@ class Stub:
         stub.trace = span.carried()
         return stub
 
-    def begin(self, caller: Caller, asked: bytes, then: Then) -> Stop:
+    def begin(self, caller: Caller, asked: bytes, then: Then, holds: tuple[str, ...] = ()) -> Stop:
         """Start a call outside any transaction; return a function that cancels it."""
         (_, kind, key, timeout_ms, _, receipt), is_query = self.target, self.method.is_query
         call = caller.call(
@@ -225,8 +228,24 @@ class Stub:
             described=self.described,
             receipt=b"" if is_query else receipt,
             trace=self.trace,
+            holds=holds,
         )
         return partial(caller.cancel, call)
+
+    def _holds(self) -> tuple[str, ...]:
+        """The znodes that the call's save must check; raise ``HoldLostBefore`` for a lost hold."""
+        guard = None if self.method.is_query else require_holds(f"call {self!r}")
+        engine: Any = self.target.scope.engine
+        blocks = [it for it in guard.blocks if it.is_near(engine)] if guard else []
+        return tuple(block.holder.wire_path.decode() for block in blocks[-HOLDS_MAX:])
+
+    def _is_repeated(self, answer: bytes, holds: tuple[str, ...]) -> bool:
+        """Whether to make a call again, because it was refused for a hold that is released."""
+        if answer != _HOLD_IS_GONE:
+            return False
+        if self._holds() == holds:
+            raise HoldLostBefore(f"call {self!r}: it was not done, because {HOLD_IS_GONE}")
+        return True
 
     def _tell_work(self) -> None:
         if (work := WORK.get()) is not None and not self.method.is_query:
@@ -239,12 +258,16 @@ class Stub:
             future, caller = scope.engine.future(), host_of(scope.engine, scope.root).caller
         else:
             future, caller = scope.future(), scope.caller
+        holds = () if GUARD.get() is None else self._holds()
         if running is not None and running.caller is caller:
             stop = running.call(self, asked, partial(_resolve, future))
         else:
             self._tell_work()
-            stop = self.begin(caller, asked, partial(_resolve, future))
-        return self.method.read(await _answer(future, stop))
+            stop = self.begin(caller, asked, partial(_resolve, future), holds)
+        answer = await _answer(future, stop)
+        if holds and self._is_repeated(answer, holds):
+            return await self._call(asked)
+        return self.method.read(answer)
 
 
 class BlockingStub(Stub):
@@ -266,12 +289,17 @@ class BlockingStub(Stub):
         scope = self.target.scope
         assert isinstance(scope, Scope)
         self._tell_work()
+        holds = () if GUARD.get() is None else self._holds()
 
         async def call(driver: Driver) -> bytes:
             future, caller = driver.future(), host_of(driver, scope.root).caller
-            return await _answer(future, self.begin(caller, asked, partial(_resolve, future)))
+            return await _answer(
+                future, self.begin(caller, asked, partial(_resolve, future), holds)
+            )
 
         answer: Any = scope.engine.with_driver(call)
+        if holds and self._is_repeated(answer, holds):
+            return self._block(asked)
         return self.method.read(answer)
 
 

@@ -118,15 +118,11 @@ async def _failure_of(
         return None
     if block.engine is engine:
         await engine.refute(block.holder, error)
-    elif not block.doubt() and not (isinstance(error, NoNode) and _share_nodes(engine, block)):
+    elif not block.doubt() and not (isinstance(error, NoNode) and block.is_near(engine)):
         block.strangers[id(engine)] = engine
         return None
     reason = block.doubt() or "its znode was deleted"
     return refusal_of(where_of(multi.name, multi.path), block.holder, reason)
-
-
-def _share_nodes(engine: Engine, block: EnteredBlock) -> bool:
-    return not set(engine.core.settings.endpoints).isdisjoint(block.engine.core.settings.endpoints)
 
 
 async def _value_of(engine: Engine, request: Request[Any], multi: Multi, values: list[Any]) -> Any:

@@ -115,6 +115,7 @@ class Caller:
         described: Description | None = None,
         receipt: bytes = b"",
         trace: bytes = b"",
+        holds: tuple[str, ...] = (),
     ) -> Call:
         """Start an actor call; ``then`` gets an error, or a reply (DONE; CONFLICT only if joined).
 
@@ -135,6 +136,7 @@ class Caller:
             self._actors[kind, key, partitions] = actor
         name = name or f"{self.id}-{self._serial}"
         ask = Ask(name, host.date_ms(), actor, asked, is_query, joint, receipt=receipt, trace=trace)
+        ask.holds = holds
         call = Call(ask, host.now_ms() + timeout_ms, then)
         if timeout_ms <= 2 * SLOW_MS:
             call.stop_timer = host.later(timeout_ms, partial(self._time_out, call))

@@ -33,6 +33,9 @@ LEVEL: Final = 1
 """That of the workers of 0.3.0 and later."""
 DELETE: Final = b".delete "
 """A command that every actor has, for operators. It returns whether anything was stored."""
+HOLD_IS_GONE: Final = "the znode of a hold that guards it is gone"
+"""Why a worker fails a call whose save has not found one of ``Ask.holds``."""
+HOLDS_MAX: Final = 64
 NONCE_BYTES: Final = 16
 RECEIPT_BYTES: Final = 16
 TRACE_BYTES_MAX: Final = 1024
@@ -156,6 +159,7 @@ class Ask(Struct, array_like=True, tag=2, gc=False):
         is_repeat: an earlier attempt may have been saved.
         receipt: stands for the call's idempotency key, if it has one (``receipts.py``).
         trace: the context of the caller's span, if it has one (``client/tracing.py``).
+        holds: the znodes of the holds that guard the call, with the chroot; its save checks them.
     """
 
     id: str
@@ -171,6 +175,7 @@ class Ask(Struct, array_like=True, tag=2, gc=False):
     is_repeat: bool = False
     receipt: Annotated[bytes, Meta(max_length=RECEIPT_BYTES)] = b""
     trace: Annotated[bytes, Meta(max_length=TRACE_BYTES_MAX)] = b""
+    holds: Annotated[tuple[str, ...], Meta(max_length=HOLDS_MAX)] = ()
 
 
 class Over(Struct, array_like=True, tag=3):

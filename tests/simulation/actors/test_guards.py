@@ -1,0 +1,84 @@
+"""Calls of actors and messages to them, from the block of a hold."""
+
+import asyncio
+from dataclasses import dataclass
+
+import pytest
+
+import quorate
+from process.behaviour.test_actor_messages import Log
+from quorate.actors.core.batch import Batch
+from simulation.actors.stage import staged
+from support.mutants import catches
+
+
+@dataclass
+class Slow:
+    total: int = 0
+
+    @quorate.command
+    async def add(self, seconds: int) -> None:
+        await asyncio.sleep(seconds)
+        self.total += 1
+
+    @quorate.query
+    async def read(self) -> int:
+        return self.total
+
+
+def saves_without_the_callers_holds(patches):
+    patches.put(Batch, "_commit", lambda self, parts: self._hold.commit(parts))
+
+
+@catches(saves_without_the_callers_holds)
+@staged
+async def test_a_call_whose_hold_is_lost_while_it_runs_is_not_saved(on):
+    """Its caller is a task that nobody cancels. The worker drops the state in its memory."""
+    await on.worker(Slow)
+    client = await on.connect()
+    slow = client.actor("a", Slow)
+    with pytest.raises(quorate.HoldLostMeanwhile):
+        async with client.lock("/l"):
+            await slow.add(0)
+            late = asyncio.create_task(slow.add(3))
+            await asyncio.sleep(1)
+            await on.server.expire(client)
+            await asyncio.sleep(60)
+    with pytest.raises(quorate.HoldLostBefore):
+        await late
+    assert await slow.read() == 1
+
+
+@staged
+async def test_a_call_that_outlives_a_released_hold_is_saved_once(on):
+    """The worker refuses it, and the caller sends it again without that hold."""
+    await on.worker(Slow)
+    slow = on.client.actor("a", Slow)
+    async with on.client.lock("/l"):
+        late = asyncio.create_task(slow.add(2))
+        await asyncio.sleep(1)
+    await late
+    assert await slow.read() == 1
+
+
+@staged
+async def test_the_block_of_a_lost_hold_sends_no_message_and_its_worker_goes_on(on):
+    """The worker is opened in that block, and inherits no guard."""
+    client = await on.connect()
+    log = client.actor("a", Log)
+
+    async def send_late(hold):
+        await hold.wait_over()
+        await client.send(log.add, "late")
+
+    with pytest.raises(quorate.HoldLostMeanwhile):
+        async with client.lock("/l") as hold:
+            await on.worker(Log)
+            await client.send(log.add, "in time")
+            late = asyncio.create_task(send_late(hold))
+            await on.server.expire(client)
+            await asyncio.sleep(60)
+    with pytest.raises(quorate.HoldLostBefore):
+        await late
+    await on.emptied(Log, "a", "inbox")
+    assert await log.read() == ["in time"]
