@@ -313,6 +313,9 @@ class Program:
         total = await counter.add(int(data))
         await self.other.sync()
         seen = before, total, await counter.get(), await setting.get()
+        await setting.set(total + 1)
+        seen += await setting.update(lambda old: old + 1), await setting.next(), setting.error
+        await self.client.sync()
         await setting.close()
         return seen
 
