@@ -237,8 +237,10 @@ async def test_no_fence_goes_back_and_no_holder_is_overwritten(cluster, client):
 async def test_jobs_and_messages_come_back_only_by_name(cluster, client):
     """Each is reported. The actors' secret and the locks of caches never come."""
     work = ["/app/actors/A/0/alarms/1-ka", "/app/actors/A/0/inbox/ka-1", "/app/nightly/__job__"]
-    for path in (*work, "/app/actors/.secret", "/app/__caches__/_00"):
+    for path in (*work, "/app/actors/.secret", "/app/__caches__/_" + "0" * 32):
         await client.create(path, make_parents=True)
+    await client.set("/app/actors/A", b"00064")
+    await client.set(work[2], b'{"schedule": "every 1d"}')
     await client.object("/app/queue", Queue).put(b"job")
     saved = backup(cluster)
     await client.delete("/app", recursive=True)

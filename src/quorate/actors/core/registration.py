@@ -40,7 +40,8 @@ def register(store: Store, new: Description, program: Program, partitions: int) 
         releases = identity.with_release(identity.releases_in(znode.data), new)
         data = identity.encode(partitions_in(new.name, znode.data), releases)
         if data != znode.data:
-            answer = yield from store.replace(f"{ROOT}/{new.name}", data, znode.stat.version)
+            path = f"{ROOT}/{new.name}"
+            answer = yield from store.replace(path, data, znode.version, znode.stat.mzxid)
             if isinstance(answer, BadVersion):
                 continue
             value_of(answer)

@@ -173,8 +173,11 @@ class DriverHost:
                 store.prepare(kind, self.partitions, message.cls), due_ms, what
             )
             actor = Actor(kind, partition_of(message.key, partitions), message.key)
-            request: Request[Any] = store.posting(actor, letter)
             try:
+                if message.delay_ms:  # nothing has checked this machine's clock
+                    date_ms = await self.run(store.read_date(actor), due_ms, what)
+                    letter = message.letter(self, self.held_ms or date_ms + self.ahead_ms)
+                request: Request[Any] = store.posting(actor, letter)
                 if name:
                     found = await self.run(receipts.look_up(store, actor, [name]), due_ms, what)
                     if (first := value_of(found)[name]) is not None:
