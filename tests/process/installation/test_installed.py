@@ -508,7 +508,7 @@ def test_data_moves_to_new_clusters(quorate: Installation) -> None:
 
         second = restored.nodes[1]
         new = ("--data", second.data, "--id", 1, "--cluster", peer(second))
-        quorate("snapshot", "restore", "backup", *new)
+        quorate("snapshot", "restore", "backup", *new, "--spare")
         quorate.start(restored)
         assert read(second, "/moved") == b"here"
         restored.kill_all()

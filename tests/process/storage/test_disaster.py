@@ -33,6 +33,11 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
         again = run_quorate("snapshot", "save", str(backup), "--admin", admins)
         assert again.returncode == 2
         assert "exists" in again.stderr
+        copy = "--data", str(tmp_path / "copy"), "--id", "1", "--cluster", "1=127.0.0.1:1"
+        early = run_quorate("snapshot", "restore", str(backup), *copy)
+        assert (early.returncode, (tmp_path / "copy").exists()) == (2, False)
+        assert "still has a leader" in early.stderr
+        assert run_quorate("snapshot", "restore", str(backup), *copy, "--spare").returncode == 0
     with SteadyCluster(tmp_path / "new") as new:
         for node in new.nodes.values():
             result = run_quorate(

@@ -1,4 +1,4 @@
-"""Looks for a leader of the cluster that is about to be recovered.
+"""Looks for a leader of the cluster that is about to be recovered or restored.
 
 It only catches a mistake. Silence proves nothing: the old cluster may run behind a partition, and
 its peer ports may need a certificate.
@@ -15,6 +15,7 @@ from quorate.errors import QuorateError
 from quorate.node.peers.requests import ask
 from quorate.node.settings.units import parse_cluster
 from quorate.protocol.peer import Hello
+from quorate.storage.backup import BackupHead
 from quorate.storage.survivor import Survivor
 
 _ASK_SECONDS: Final = 2.0
@@ -26,28 +27,42 @@ def find_old_leader(survivor: Survivor) -> str:
         addresses = _addresses(survivor)
     except QuorateError:  # a check must not stop the last resort
         return ""
-    return asyncio.run(_ask_all(addresses, survivor))
+    identity = survivor.identity
+    own = Hello("", identity.node_id, identity.directory_id.hex(), identity.incarnation, 1)
+    return asyncio.run(_ask_all(addresses, own, identity.cluster_id.hex()))
+
+
+def find_leader_of(head: BackupHead) -> str:
+    """Likewise, for the members that a backup names."""
+    try:
+        addresses = parse_cluster(_members(head.meta.configuration)).values()
+    except QuorateError:
+        return ""
+    return asyncio.run(
+        _ask_all(addresses, Hello("", head.node_id, "00" * 16, 0, 1), head.cluster_id)
+    )
 
 
 def _addresses(survivor: Survivor) -> Iterable[Address]:
     """Those of the newest configuration, or else of the founders."""
     found = [survivor.snapshot.configuration] if survivor.snapshot else []
     found += [each.payload for each in survivor.entries if each.kind == EntryKind.CONFIGURATION]
-    pairs = Configuration.decode(found[-1]).addresses if found else ()
-    text = ",".join(f"{node}={address}" for node, address in pairs)
+    text = _members(found[-1]) if found else ""
     return parse_cluster(text or survivor.identity.founding).values()
 
 
-async def _ask_all(addresses: Iterable[Address], survivor: Survivor) -> str:
-    identity = survivor.identity
-    own = Hello("", identity.node_id, identity.directory_id.hex(), identity.incarnation, 1)
+def _members(configuration: bytes) -> str:
+    pairs = Configuration.decode(configuration).addresses
+    return ",".join(f"{node}={address}" for node, address in pairs)
 
+
+async def _ask_all(addresses: Iterable[Address], own: Hello, cluster_id: str) -> str:
     async def is_led(address: Address) -> str:
         try:
             hello, answer = await ask(address, own, {"ask": "status"}, _ASK_SECONDS)
         except QuorateError:
             return ""
-        is_old = hello.cluster_id == identity.cluster_id.hex()
+        is_old = hello.cluster_id == cluster_id
         return str(address) if is_old and answer.get("code") == 200 else ""
 
     return max(await asyncio.gather(*map(is_led, addresses)), default="")

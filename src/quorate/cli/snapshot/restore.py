@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from quorate.cli.cluster.old_leader import find_leader_of
 from quorate.cli.common.new_directory import (
     about_the_wait,
     describe_member,
@@ -32,7 +33,8 @@ from quorate.tree.tree import Tree
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.
 
 Run it once for each member, with the same FILE and --cluster; then start them all. The directory
-must be empty, and the old cluster must have stopped for good.
+must be empty, and the old cluster must have stopped for good. The command refuses if a leader of
+the old cluster answers on a peer port without TLS, unless you pass --spare.
 
 The new cluster serves reads and writes at once. It grants no lock, lease or ephemeral znode until
 it has run for the longest session timeout, because holders of the old one may still be at work.
@@ -69,6 +71,11 @@ _ABOUT_POLICY = (
 @member_options
 @click.option("--group", type=click.IntRange(1), help="The member's group, in a backup of groups.")
 @click.option("--alone", is_flag=True, help="Only this group is lost; the others keep their data.")
+@click.option(
+    "--spare",
+    is_flag=True,
+    help="The old cluster keeps running, and none of its clients will use this copy.",
+)
 def command(
     file: Path,
     data: Path,
@@ -77,10 +84,15 @@ def command(
     group: int | None,
     skip_wait: bool,
     alone: bool,
+    spare: bool,
 ) -> None:
     """Check the backup and write the directory."""
     new = describe_member(node_id, cluster, skips_wait=skip_wait)
+    if spare and alone:
+        raise UsageError("--alone replaces a group of the old cluster; leave --spare out")
     try:
+        if not spare:
+            _require_stopped(file, group if alone else None)
         if bundle.is_bundle(file):
             head = restore_member(file, group or 0, data, new, is_alone=alone)
             when = "it has reached the others" if alone else "all groups are restored and up"
@@ -126,6 +138,27 @@ def command(
         + about_the_wait(new)
     )
     _warn(head)
+
+
+def _require_stopped(file: Path, only_group: int | None) -> None:
+    """Refuse while the cluster of a backup runs, or the one group that is to be replaced."""
+    heads = []
+    if bundle.is_bundle(file):
+        for group in bundle.verify(file)["groups"]:
+            if only_group in (None, group):
+                with bundle.read_group(file, group) as (head, _):
+                    heads.append(head)
+    else:
+        with file.open("rb") as stream:
+            heads.append(read_backup(stream, str(file))[0])
+    for head in heads:
+        if address := find_leader_of(head):
+            raise UsageError(
+                f"the cluster of {file} still has a leader, which answers through {address}; "
+                "nothing was created. Both would grant the same locks, so stop all of its nodes. "
+                "To bring back some znodes, use `quorate import --from-backup`. For a copy that "
+                "none of its clients will use, as in a drill, pass --spare"
+            )
 
 
 def restore_member(
