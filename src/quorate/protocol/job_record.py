@@ -3,6 +3,9 @@
 ``client.job`` and ``quorate lock --once-per`` write it; ``quorate jobs`` and the live page read it.
 Its keys are the names of the fields below. Dates are milliseconds since 1970, as in a ``Stat``.
 
+The key ``written_as`` has the czxid and the version that the znode has after the write. A record
+that somebody has copied, or has set back, is in a znode with other numbers (``is_copy``).
+
 An operator's orders are empty children of that znode: ``paused``, and ``requested`` for a run now.
 
 Anyone may have written the znode, so ``decode`` trusts nothing. It ignores unknown keys, which a
@@ -50,6 +53,9 @@ DATE_MAX_MS: Final = 253_370_764_800_000
 
 SKEW_MAX_MS: Final = 60_000
 """A leader whose wall clock differs from the service's by more than this uses the service's."""
+
+ANYWHERE: Final = (0, 0)
+"""The ``written_as`` of a record for a new znode, whose czxid is not known; it counts as a copy."""
 
 _RESTORED_MS_MIN: Final = 1_000_000_000_000  # the year 2001; no cluster counts so far by itself
 _HISTORY_BYTES_MAX: Final = 18_000  # the rest of a record has four texts of up to 3,000 bytes
@@ -204,9 +210,16 @@ def every(period_ms: int) -> str:
     return next(f"every {period_ms // ms}{unit}" for unit, ms in units if not period_ms % ms)
 
 
-def encode(record: JobRecord) -> bytes:
+def encode(record: JobRecord, written_as: tuple[int, int] | None = None) -> bytes:
     """The znode's data: UTF-8, and shorter than ``SIZE_MAX``."""
-    return _json(record)
+    data = _json(record)
+    return data if written_as is None else data[:-1] + b', "written_as": [%d, %d]}' % written_as
+
+
+def is_copy(data: bytes, czxid: int, version: int) -> bool:
+    """Whether a record may have been replaced before it came into this znode, and so lack runs."""
+    written_as = json.loads(data).get("written_as")  # an earlier release writes none
+    return written_as is not None and written_as != [czxid, version]
 
 
 def decode(data: bytes) -> JobRecord | None:

@@ -8,7 +8,17 @@ from collections.abc import Collection
 from typing import Final
 
 from quorate.cli.locking import periods, processes
-from quorate.client import Client, Contender, Hold, Lock, LockBusy, QuotaExceeded, TimedOut
+from quorate.client import (
+    BadVersion,
+    Client,
+    Contender,
+    Hold,
+    Lock,
+    LockBusy,
+    QuotaExceeded,
+    TimedOut,
+    Znode,
+)
 from quorate.client.config.address import join
 from quorate.client.recipes.follow import get_or_none
 from quorate.client.values import acl_for_contenders
@@ -40,7 +50,8 @@ class OncePer:
         self._date_offset_ms = 0  # from this machine's clock to the service's date
         self._path = ""
         self._record: JobRecord | None = None
-        self._version: int | None = None
+        self._znode: Znode | None = None  # as it was last read
+        self._written = b""
 
     async def claim(self, client: Client, lock: Lock, patience_ms: int, *, waits: bool) -> Hold:
         """Get the lock, and record the start of a run.
@@ -74,10 +85,10 @@ class OncePer:
             return hold
 
     async def finish(self, client: Client, code: int | None) -> None:
-        """Record the outcome, also after a lost hold; the version protects a later run's record."""
+        """Record the outcome, also after a lost hold, unless the record has been replaced."""
         assert self._record is not None
         record = periods.finish(self._record, code, processes.now_ms() + self._date_offset_ms)
-        await self._write(client, record)
+        await self._rewrite(client, record)
 
     async def _skip_if_running(
         self, client: Client, holders: Collection[Contender], waits: bool
@@ -104,6 +115,8 @@ class OncePer:
         if record is None:
             if periods.may_have_run(self._record, self._period_ms, start):
                 reason = "the cluster was restored in this period, or lost a group"
+                if start.copied_ms == start.restored_ms:
+                    reason = "the job's record was copied in this period"
                 raise Skipped(f"{reason}, and the command may have run before that", is_news=True)
             assert self._record is not None
             assert self._record.last is not None
@@ -115,25 +128,37 @@ class OncePer:
         try:
             await self._skip_if_paused(client, hold)  # a pause may have come just before the claim
         except Skipped:
-            await self._write(client, before)
+            await self._rewrite(client, before)
             raise
 
+    async def _rewrite(self, client: Client, record: JobRecord) -> None:
+        """Replace the record that this process has written, and no other."""
+        znode = self._znode = await client.get(self._path)
+        if znode.data != self._written or (znode.version and _is_copy(znode)):
+            raise BadVersion(f"{self._path} was replaced during the run", self._path)
+        await self._write(client, record)
+
     async def _write(self, client: Client, record: JobRecord, hold: Hold | None = None) -> None:
-        """Replace the record as it was last read or written. Only a claim can create it."""
+        """Replace the record as it was last read. Only a claim can create it."""
+        old = self._znode
+        written_as = (old.stat.czxid, old.version + 1) if old else job_record.ANYWHERE
+        data = job_record.encode(record, written_as)
         try:
             async with client.transaction(under=hold) as change:
-                if self._version is None:
+                if old is None:
                     entries = (await client.get_acl(self._path.rpartition("/")[0] or "/")).entries
                     acl = acl_for_contenders(entries)
-                    change.create(self._path, job_record.encode(record), acl=acl)
+                    change.create(self._path, data, acl=acl)
+                elif client._engine.core.is_foreign:  # noqa: SLF001 - ZooKeeper has only versions
+                    change.set(self._path, data, version=old.version)
                 else:
-                    change.set(self._path, job_record.encode(record), version=self._version)
+                    change.set(self._path, data, if_unchanged=old)
         except QuotaExceeded:
             if not record.history:
                 raise
             await self._write(client, job_record.shortened(record), hold)
         else:
-            self._record, self._version = record, 0 if self._version is None else self._version + 1
+            self._record, self._written = record, data
 
     async def _skip_if_paused(self, client: Client, hold: Hold) -> None:
         if self._record and await client.exists(join(hold.contender.parent, job_record.PAUSED)):
@@ -143,14 +168,21 @@ class OncePer:
         now_ms = processes.now_ms() + offset_ms
         last = self._record.last if self._record else None
         shift_ms = _utc_offset_ms(now_ms) - _utc_offset_ms(last.started_ms if last else now_ms)
-        return periods.Start(self._asked_ms + offset_ms, now_ms, self._by, fence, shift_ms)
+        start = periods.Start(self._asked_ms + offset_ms, now_ms, self._by, fence, shift_ms)
+        if self._znode and last and _is_copy(self._znode):
+            return start._replace(copied_ms=self._znode.stat.mtime)
+        return start
 
     async def _read(self, client: Client) -> None:
-        self._record = self._version = None
+        self._record = self._znode = None
         if znode := await get_or_none(client, self._path, None):
-            self._record, self._version = job_record.decode(znode.data), znode.version
+            self._record, self._znode = job_record.decode(znode.data), znode
             if self._record is None:
                 raise QuorateError(f"{self._path} is not the record of a job; delete it")
+
+
+def _is_copy(record: Znode) -> bool:
+    return job_record.is_copy(record.data, record.stat.czxid, record.version)
 
 
 def _utc_offset_ms(date_ms: int) -> int:

@@ -31,6 +31,7 @@ class Start(NamedTuple):
         fence: of its hold.
         shift_ms: how far daylight saving has moved local time forward since the last run began.
         restored_zxid: that of its group's layout, if the record has a run.
+        copied_ms: when the record was written, if it is a copy.
     """
 
     asked_ms: int
@@ -39,11 +40,13 @@ class Start(NamedTuple):
     fence: int = 0
     shift_ms: int = 0
     restored_zxid: int = 0
+    copied_ms: int = 0
 
     @property
     def restored_ms(self) -> int:
         """Up to when the record may lack runs; 0 if it lacks none."""
-        return job_record.restored_ms(self.fence, self.now_ms, self.restored_zxid)
+        restored_ms = job_record.restored_ms(self.fence, self.now_ms, self.restored_zxid)
+        return max(restored_ms, self.copied_ms)
 
 
 def may_have_run(record: JobRecord | None, period_ms: int, start: Start) -> bool:

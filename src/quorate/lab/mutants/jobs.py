@@ -41,7 +41,9 @@ def overwrites_a_newer_record(
     original: Any, self: JobCore, record: JobRecord, old: Znode | None, *rest: Any
 ) -> Any:
     """The record is replaced only in the version that was read."""
-    return original(self, record, old and Znode(old.data, old.stat._replace(version=-1)), *rest)
+    return original(
+        self, record, old and Znode(old.data, old.stat._replace(version=-1, mzxid=-1)), *rest
+    )
 
 
 @GROUP.mutant(JobCore, "_may_begin", _JOBS, clients=1)
@@ -228,3 +230,18 @@ def goes_on_beside_an_overrun(original: Any, self: JobCore, claim: Claim) -> Ste
     yield from original(self, claim)
     if self.running is not None and claim.overrun:
         self._running = None
+
+
+# ---- a lost record -------------------------------------------------------------------------------
+
+
+@GROUP.mutant(job, "_is_copy", _JOBS)
+def trusts_a_copied_record(_record: Znode) -> bool:
+    """A job passes over the occurrences that a copy of its record may lack."""
+    return False
+
+
+@GROUP.mutant(JobCore, "_claimable_ms", _JOBS)
+def claims_by_its_own_clock(self: JobCore) -> int:
+    """No occurrence is claimed before its date on the cluster's clock."""
+    return self._date_ms(self.core.now_ms)

@@ -66,6 +66,8 @@ class Agenda:
         restored_ms: when the cluster was restored from a backup or recovered; 0: never.
         orders: of operators.
         retries: how often the leader tries a run again.
+        copied_ms: when somebody put this record in place of another, or of none; 0: never.
+        cluster_ms: a date of the cluster that follows all claims of earlier leaders.
 
     Attributes:
         record: the updated record, without the claim of ``due_ms``.
@@ -85,18 +87,23 @@ class Agenda:
         restored_ms: int = 0,
         orders: Orders = NO_ORDERS,
         retries: int = 0,
+        copied_ms: int = 0,
+        cluster_ms: int = 0,
     ) -> None:
         self.record = record
         self.remarks: list[str] = []
         self._schedule, self._date_ms, self._awaited_ms = schedule, date_ms, awaited_ms
         self._orders, self._retries, self._restored_ms = orders, retries, restored_ms
+        self._copied_ms, self._cluster_ms = copied_ms, cluster_ms
         self.attempt, self.cause = 1, SCHEDULE
         self._note_interruption()
         self._review_retry()
         self._rewind()
         self._adopt_schedule()
-        if restored_ms:
-            self._pass_gap(restored_ms + SKEW_MAX_MS)  # an old leader's clock may have been ahead
+        if restored_ms:  # an old leader's clock may have been ahead
+            self._pass_gap(restored_ms + SKEW_MAX_MS, "the cluster was restored, and")
+        if copied_ms:
+            self._pass_gap(copied_ms, "its record is a copy, and the job")
         self.due_ms = None if self._is_paused() else self._choose(missed)
         self.record = self.record._replace(next_due_ms=schedule.after(self.record.settled_ms))
 
@@ -134,9 +141,9 @@ class Agenda:
             )
 
     def _retries_of(self, run: Occurrence) -> int:
-        """The cluster before a restore may have finished a run, or have tried it again."""
+        """After a backup or a copy was made, a run may have ended, or have been tried again."""
         is_old = self._restored_ms and run.started_ms <= self._restored_ms + SKEW_MAX_MS
-        return 0 if is_old else self._retries
+        return 0 if is_old or run.started_ms <= self._copied_ms else self._retries
 
     def _review_retry(self) -> None:
         """Hold a retry that another leader has planned to this one's limit and date."""
@@ -156,7 +163,7 @@ class Agenda:
                 f"its record is dated {self._show(settled_ms)}, so a clock was or is wrong; "
                 f"continuing from {self._show(self._date_ms)}"
             )
-            self.record = self.record._replace(settled_ms=self._date_ms)
+            self.record = self.record._replace(settled_ms=max(self._date_ms, self._cluster_ms))
 
     def _adopt_schedule(self) -> None:
         """Switch to a changed schedule, from now or from the old one's first overdue occurrence."""
@@ -170,15 +177,15 @@ class Agenda:
         if old_due_ms <= date_ms and not self._is_due(schedule.after(settled_ms)):
             self._miss("1", 1, old_due_ms, date_ms)
 
-    def _pass_gap(self, until_ms: int) -> None:
-        """Pass over what the old cluster may have run after the record was saved."""
+    def _pass_gap(self, until_ms: int, who: str) -> None:
+        """Pass over what may have run after the record was saved."""
         first_ms = self._schedule.after(self.record.settled_ms)
         if first_ms is None or first_ms > until_ms:
             return
         count, last_ms, is_exact = self._schedule.span(first_ms, until_ms)
         what = "occurrence, due at" if count == 1 else "occurrences, the first due at"
         self.remarks.append(
-            f"the cluster was restored, and may have run {'' if is_exact else 'about '}{count} "
+            f"{who} may have run {'' if is_exact else 'about '}{count} "
             f"{what} {self._show(first_ms)}, before that; counted as unknown, and not run"
         )
         unknown = min(self.record.unknown + count, 1 << 62)

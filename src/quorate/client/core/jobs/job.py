@@ -6,6 +6,8 @@ claim, and reports its end with ``finish``.
 
 Invariants:
     * work starts only after its claim, which the hold guards, has been acknowledged
+    * no occurrence is claimed before its date on the cluster's clock. So a record that is new, or
+      is a copy, repeats nothing if it begins at the cluster's date
     * a claim whose work has not started is given back, so a lost reply costs no occurrence
     * it does not start in a pause that came before its claim; the claim's reply shows new orders
     * a request to run is deleted by its claim, and comes back if that is given back and the
@@ -124,6 +126,8 @@ class JobCore(Participant):
         self.term: Term | None = None
         self._claim: Claim | None = None  # until the record shows how it ended
         self._date_offset_ms = 0  # the date minus the client's clock
+        self._cluster_offset_ms = 0  # likewise the cluster's date, or a little less
+        self._ahead_ms = 0  # by how much the date is ahead of the cluster's, at least
         self._warned_ms = 0
         self._has_seen_record = False
         self._date = ClusterDate(SKEW_MAX_MS)
@@ -236,17 +240,24 @@ class JobCore(Participant):
         """Bring the record up to date; then start a run, or sleep."""
         if term.awaited_ms is None and (yield from self._hand_over(term)):
             return
+        asked_ms = self.core.now_ms
         try:
             stat = yield from ask(self._touch(term))
         except NoNode as error:
             term.is_refuted_by(error)
             return
-        self._set_date(stat.mtime)
+        cluster_ms = self._set_date(stat.mtime, asked_ms)
         znode = yield from self._read_record()
         orders = yield from self._read_orders(znode)
-        date_ms = self._date_ms(self.core.now_ms)
+        date_ms = self._claimable_ms()
         found = job_record.decode(znode.data) if znode else None
-        record = term.record = found or term.record or JobRecord(self.schedule.text, date_ms)
+        if znode and found and found != term.record and _is_copy(znode):
+            if term.record is None:
+                term.copied_ms = cluster_ms if self.test_date_ms else znode.stat.mtime
+            else:
+                found = None
+        new = JobRecord(self.schedule.text, max(date_ms, cluster_ms))
+        record = term.record = found or term.record or new
         restored_zxid = self.core.layout.restored_zxid if found and self.core.layout else 0
         restored_ms = job_record.restored_ms(term.fence, date_ms, restored_zxid)
         term.request = orders.requested_ms, znode and znode.stat.aversion
@@ -265,6 +276,8 @@ class JobCore(Participant):
             restored_ms=restored_ms,
             orders=usable,
             retries=self.retries,
+            copied_ms=term.copied_ms,
+            cluster_ms=cluster_ms,
         )
         try:
             if self._takes_turns and plan(date_ms).due_ms is not None:
@@ -306,7 +319,7 @@ class JobCore(Participant):
                     return
                 if abs(lookout.offset_ms - self._date_offset_ms) > SKEW_MAX_MS:
                     return  # the record may lie far in the future now
-                due_ms = None if wake_ms is None else wake_ms - lookout.offset_ms
+                due_ms = None if wake_ms is None else wake_ms + self._ahead_ms - lookout.offset_ms
                 if any(each is not None and now_ms >= each for each in (due_ms, restore_ms)):
                     return
                 is_soon = due_ms is not None and now_ms >= due_ms - SOON_MS
@@ -374,8 +387,8 @@ class JobCore(Participant):
         """Build a no-op write, whose mtime is the service's date; later reads are not stale."""
         return requests.set_data(*self._at(term.path.rpartition("/")[2]), self._note, None)
 
-    def _set_date(self, service_ms: int) -> None:
-        """Take the date from the local clock, or from the service if the two differ too much."""
+    def _set_date(self, service_ms: int, asked_ms: int) -> int:
+        """Take the local date, or the service's if they differ too much; return the service's."""
         wall_ms, now_ms = self._wall_ms(), self.core.now_ms
         if self.test_date_ms is not None:
             wall_ms = service_ms = self.test_date_ms()
@@ -384,6 +397,15 @@ class JobCore(Participant):
             self._remark(warning)
         self._date_offset_ms = self._date.date_ms(wall_ms, now_ms) - now_ms
         self.scheduler.lookout.note(self._date_offset_ms)
+        self._cluster_offset_ms = service_ms - now_ms
+        self._ahead_ms = max(asked_ms + self._date_offset_ms - service_ms, 0)
+        return service_ms
+
+    def _claimable_ms(self) -> int:
+        """The date that both this process and the cluster have reached."""
+        now_ms = self.core.now_ms
+        date_ms = self._date_ms(now_ms)
+        return date_ms if self.test_date_ms else min(date_ms, now_ms + self._cluster_offset_ms)
 
     def _date_ms(self, now_ms: int) -> int:
         return self.test_date_ms() if self.test_date_ms else now_ms + self._date_offset_ms
@@ -405,7 +427,7 @@ class JobCore(Participant):
         rank_ms = min(self.schedule.after(date_ms) or date_ms, date_ms + OVERTAKEN_MAX_MS)
         while self._may_begin(term) and not self._share.has_turn(self, rank_ms):
             yield self.core.now_ms + GRACE_POLL_MS  # nothing wakes it after a move
-        return self._date_ms(self.core.now_ms)
+        return self._claimable_ms()
 
     def _start(self, term: Term, agenda: Agenda, due_ms: int, znode: Znode | None) -> Steps[None]:
         by, date_ms = bytes(self._note).decode(errors="replace"), self._date_ms(self.core.now_ms)
@@ -466,11 +488,15 @@ class JobCore(Participant):
                 due_ms = self.core.now_ms + REFUSED_RETRY_MS
 
     def _record_outcome(self, claim: Claim) -> Steps[bool]:
-        """This needs no hold, only the record's version: a successor may be waiting for it."""
+        """This needs no hold, only an unchanged record: a successor may be waiting for it."""
         term, run = claim.term, claim.occurrence
         yield from ask(requests.sync(*self._at()))
         znode = yield from self._read_record()
         found = job_record.decode(znode.data) if znode else None
+        if znode and found and _is_copy(znode):  # only a leader may make it the job's record
+            if term.stage is Stage.HOLDING and claim.is_last_in(found):
+                term.record = found
+            found = None
         record = found or (term.record if term.stage is Stage.HOLDING else None)
         if record is None or not claim.is_last_in(record):
             return True
@@ -543,7 +569,9 @@ class JobCore(Participant):
 
         Return the record's new Stat, or its path if it had to be created.
         """
-        at, data = self._at(job_record.NAME), job_record.encode(record)
+        written_as = (old.stat.czxid, old.version + 1) if old else job_record.ANYWHERE
+        at, data = self._at(job_record.NAME), job_record.encode(record, written_as)
+        checks = [guard.guard()] if guard else []
         write: requests.Request[Any]
         if old is None:
             acl = self._acl
@@ -552,13 +580,15 @@ class JobCore(Participant):
             write = requests.create(requests.create_part(at[0], data, acl), *at)
         else:
             write = requests.set_data(*at, data, old.version)
-        parts = [*([guard.guard()] if guard else []), write, *([order] if order else [])]
+            if self.core.is_own:  # a znode that was created again repeats the versions
+                checks.append(requests.unchanged(*at, old.stat.mzxid, ANY_ZXID))
+        parts = [*checks, write, *([order] if order else [])]
         (answer,) = yield [requests.Multi(parts)]
         if isinstance(answer, (BadVersion, NodeExists, NoNode)):
             if guard is not None and answer.part == 0:
                 guard.is_refuted_by(answer)
             return None
-        if guard is not None and order is not None and self._is_denied(guard, answer, part=2):
+        if guard and order and self._is_denied(guard, answer, part=len(parts) - 1):
             return None
         if isinstance(answer, QuotaExceeded) and record.history:  # it must not stop the job
             return (
@@ -573,3 +603,7 @@ class JobCore(Participant):
             self.term.record, self._has_seen_record = record, True
         written: Stat | str = answer[parts.index(write)]
         return written
+
+
+def _is_copy(record: Znode) -> bool:
+    return job_record.is_copy(record.data, record.stat.czxid, record.version)

@@ -17,6 +17,7 @@ class Term(ContenderCore):
     Attributes:
         process: stands for this process in the names of all its contenders for the job.
         record: the job's record as this leader last read or wrote it; nobody else claims meanwhile.
+        copied_ms: when the copy was written that it has found in place of the record; else 0.
         awaited_ms: the occurrence that it has been waiting for.
         grace_due_ms: until when it waits for the end of a predecessor's run.
         others: the other processes in the queue, as listed last.
@@ -32,7 +33,7 @@ class Term(ContenderCore):
         self.awaited_ms: int | None = None
         self.grace_due_ms: int | None = None
         self.others: frozenset[str] = frozenset()
-        self.calm_ms = 0
+        self.calm_ms = self.copied_ms = 0
         self.request: object = None
         self.denied: object = None
         self._job, self._share = job, share

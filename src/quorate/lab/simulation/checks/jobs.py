@@ -99,7 +99,7 @@ class JobChecker:
         self._last = new.last if new else self._last
         if new is None or new.schedule not in self.periods_ms:  # an operator's work
             self._is_tampered = True
-            if Exemption.DESTROYED_RECORD.excuses(new is not None):
+            if Exemption.WRONG_DATES.excuses(not self.are_dates_right):
                 self._done.clear()
         elif old is not None and old.schedule in self.periods_ms:
             is_claim = new.last is not None and new.last.outcome == RUNNING
@@ -162,14 +162,9 @@ class JobChecker:
 
     @safety("documentation: jobs")
     def no_occurrence_runs_twice(self, work: Work) -> str | None:
-        """No occurrence runs twice. If the record is destroyed, at least not under one leader."""
+        """No occurrence runs twice, even if the record is destroyed."""
         earlier = self._done.get(_purpose(work))
-        if earlier is None:
-            return None
-        is_forgotten = self._is_tampered and earlier.claim.term is not work.claim.term
-        if Exemption.DESTROYED_RECORD.excuses(is_forgotten):
-            return None
-        return f"{work} repeats {earlier}"
+        return None if earlier is None else f"{work} repeats {earlier}"
 
     @safety("documentation: jobs")
     def no_two_runs_overlap(self, work: Work) -> str | None:
