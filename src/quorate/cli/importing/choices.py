@@ -2,22 +2,24 @@
 
 Invariants:
     * nothing that would run work again is copied, unless the operator names it
+    * a job's record is never overwritten, and a copied one tells the job that it is a copy
     * no hold is overwritten, and one that would never end is copied only if ``--path`` names it
-    * an actor keeps the answers and receipts that it has now, or a repeated call would run twice
+    * an actor keeps the answers and receipts that it has now, and comes back only after the
+      receipts of the backup, or a repeated call would run twice
 """
 
-import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from msgspec import msgpack
 
 from quorate.cli.importing.loans import Entries, is_same_acl
+from quorate.cli.importing.roles import Role, is_class, receipts_for, roles_of
 from quorate.client import Stat
 from quorate.objects.imported import Saved
 from quorate.objects.shipped_leases import COUNTERS
 from quorate.objects.values import plain
-from quorate.protocol import actor_layout, actor_records, cache_layout, job_record, recipe_layout
+from quorate.protocol import actor_records, job_record
 from quorate.protocol.actor_records import Record
 from quorate.protocol.extensions import COUNTER_MAX
 from quorate.protocol.zookeeper import CONTAINER_OWNER
@@ -27,20 +29,19 @@ EPHEMERAL: Final = "ephemeral"
 """Also what lasts only as long as a session, a hold or a process; it is only counted."""
 
 _QUOTAS: Final = "/zookeeper/quota"
-_CLASS: Final = re.compile(rf"{actor_layout.ROOT}/[^/]+\Z")
-_FOLDER: Final = re.compile(rf"{actor_layout.ROOT}/[^/]+/[0-9]+/([a-z]+)\Z")
 _WORK: Final = {
-    "inbox": "a message to an actor",
-    "failed": "a failed message to an actor",
-    "alarms": "the alarm of an actor's reminder",
+    Role.JOB: "the record of a job",
+    Role.PAUSE: "the pause of a job",
+    Role.REQUEST: "a request to run a job",
+    Role.MESSAGE: "a message to an actor",
+    Role.FAILED: "a failed message to an actor",
+    Role.ALARM: "the alarm of an actor's reminder",
+    Role.LIKELY_SECRET: "it may be the secret of actors, which their workers make anew",
 }
-# A backup does not say what a class inherits from, so its fields have to.
-_SHIPPED: Final = {
-    "KeyValue": {"items", "revision", "size_bytes"},
-    "PriorityLock": {"tickets", "last_ticket", "fence"},
-    "Queue": {"jobs", "last_id", "data_bytes"},
-    "Semaphore": {"ends_ms", "last_permit"},
-}
+_IN_FOLDERS: Final = (Role.MESSAGE, Role.FAILED, Role.ALARM)
+_BOOKKEEPING: Final = (Role.RECEIPT, Role.RECORDS)
+# The cluster names only the classes with holders, and this one has none.
+_KEY_VALUE: Final = {"items", "revision", "size_bytes"}
 _HOLDS: Final = {  # of ``objects/blocking.py``: the field that shows a hold, and its value without
     "Lock": ("owner", None),
     "BoundedSemaphore": ("taken", 0),
@@ -78,16 +79,23 @@ class Item(NamedTuple):
     has_children: bool = False
     is_named: bool = False
     is_unknown: bool = False
+    role: Role = Role.DATA
 
 
 class Present(NamedTuple):
-    """The znode that the cluster has at an item's path; ``saved`` is an object's state."""
+    """The znode that the cluster has at an item's path.
+
+    Attributes:
+        saved: an object's state.
+        kind: the class with holders that the object's class is or inherits from.
+    """
 
     data: bytes
     stat: Stat
     acl: Entries
     class_name: str = ""
     saved: Saved | None = None
+    kind: str = ""
 
 
 class Plan(NamedTuple):
@@ -124,21 +132,27 @@ def _is_within(path: str, top: str) -> bool:
 
 def plan(items: Mapping[str, Item], top: str, root: str = "", *, reminds: bool = False) -> Plan:
     """Choose from the items at, below and above ``top``; the target has them below ``root``."""
-    known = {(root + path).rstrip("/") or "/": item for path, item in items.items()}
+    roles = roles_of({path: item.data or b"" for path, item in items.items()})
+    known = {
+        (root + path).rstrip("/") or "/": _in_role(item, roles.get(path, Role.DATA))
+        for path, item in items.items()
+    }
+    receipts = receipts_for(top) if top in roles else ""
     chosen: dict[str, Item] = {}
     skipped: dict[str, str] = {}
     for path, item in sorted(known.items(), reverse=True):  # children first
         is_quota = _is_within(item.path, _QUOTAS) and not root
-        if not _is_within(item.path, top) or (_is_within(item.path, "/zookeeper") and not is_quota):
+        is_wanted = _is_within(item.path, top) or (receipts and _is_within(item.path, receipts))
+        if not is_wanted or (_is_within(item.path, "/zookeeper") and not is_quota):
             continue
         has_children = path in chosen and chosen[path].has_children
         if path in chosen and not has_children:  # an alarm
             continue
         if not has_children and (reason := why_skipped(item, top)):
-            is_renewed = reminds and reason == _WORK["alarms"]  # by ``_add_alarm``
+            is_renewed = reminds and item.role is Role.ALARM  # by ``_add_alarm``
             skipped[path] = EPHEMERAL if is_renewed else reason
             continue
-        if (record := _record_in(path, item.data)) and record.reminders:
+        if (record := _record_in(item, item.data)) and record.reminders:
             if reminds:
                 _add_alarm(chosen, path, record, item.acl)
             else:
@@ -149,12 +163,19 @@ def plan(items: Mapping[str, Item], top: str, root: str = "", *, reminds: bool =
             path=path, has_children=has_children, is_named=item.path == top
         )
         _add_parents(chosen, known, path, root)
-    levels: dict[tuple[bool, int], list[Item]] = {}
+    levels: dict[tuple[bool, int, bool], list[Item]] = {}
     for path, item in sorted(chosen.items()):
         # Quotas come last, since a subtree may have exceeded its own.
-        level = levels.setdefault((_is_within(path, _QUOTAS), path.rstrip("/").count("/")), [])
+        rank = _is_within(path, _QUOTAS), path.rstrip("/").count("/"), item.role is Role.ACTOR
+        level = levels.setdefault(rank, [])
         level.append(item._replace(counter=min(item.counter, COUNTER_MAX)))
     return Plan([levels[key] for key in sorted(levels)], dict(sorted(skipped.items())))
+
+
+def _in_role(item: Item, role: Role) -> Item:
+    if role is Role.JOB and (record := job_record.decode(item.data or b"")):
+        item = item._replace(data=job_record.encode(record, job_record.ANYWHERE))
+    return item if role is Role.DATA or item.object else item._replace(role=role)
 
 
 def _add_alarm(chosen: dict[str, Item], path: str, record: Record, acl: Entries) -> None:
@@ -182,18 +203,18 @@ def _add_parents(chosen: dict[str, Item], known: Mapping[str, Item], path: str, 
 
 def why_skipped(item: Item, top: str) -> str:
     """What a znode is, if it is not copied; it has no child that is."""
-    parent, _, name = item.path.rpartition("/")
-    folder = _folder_of(parent)
-    if _is_passing(item, parent, name) or folder == "trials":
+    is_emptied = item.owner == RECIPE_OWNER or (item.owner == CONTAINER_OWNER and item.counter > 0)
+    if item.owner > 0 or is_emptied or item.role is Role.PASSING:  # the nodes delete an emptied one
         return EPHEMERAL
-    if item.path == top:
-        return ""
-    if name == job_record.NAME:
-        return "the record of a job"
-    if (it := item.object) and _shipped_class(it) == "Queue":
-        has_jobs = it.saved.calls or msgpack.decode(it.saved.base)["jobs"]
-        return "a queue with jobs" if has_jobs else ""
-    return "" if parent == top else _WORK.get(folder, "")
+    is_named = top == item.path or (item.role in _IN_FOLDERS and top == parent_of(item.path))
+    return "" if is_named else _WORK.get(item.role, "")
+
+
+def has_jobs(item: Item, class_with_holders: str) -> bool:
+    """Whether it is a queue whose jobs may be done by now, and ``--path`` does not name it."""
+    if item.object is None or class_with_holders != "Queue" or item.is_named:
+        return False
+    return bool(item.object.saved.calls or msgpack.decode(item.object.saved.base).get("jobs"))
 
 
 def is_held(it: Object, class_with_holders: str) -> bool:
@@ -204,35 +225,20 @@ def is_held(it: Object, class_with_holders: str) -> bool:
     return bool(it.saved.calls) or msgpack.decode(it.saved.base).get(name, free) != free
 
 
-def _is_passing(item: Item, parent: str, name: str) -> bool:
-    labels = recipe_layout.EXCLUSIVE, recipe_layout.SHARED
-    return (
-        item.owner > 0
-        or item.owner == RECIPE_OWNER  # the nodes would delete these two at once
-        or (item.owner == CONTAINER_OWNER and item.counter > 0)
-        or parent.endswith(cache_layout.FOLDER.decode())
-        or item.path.endswith(actor_layout.SECRET)  # somebody who has left may know it
-        or any(it.delay_ms for it in recipe_layout.queue([name.removesuffix(".timer")], *labels))
-    )
+def has_reminders(item: Item) -> bool:
+    """Whether it is the record of an actor with reminders."""
+    record = _record_in(item, item.data)
+    return bool(record and record.reminders)
 
 
-def _folder_of(path: str) -> str:
-    found = _FOLDER.search(path)
-    return found[1] if found else ""
+def _record_in(item: Item, data: bytes | None) -> Record | None:
+    return actor_records.decode(data or b"", Record) if item.role is Role.ACTOR else None
 
 
-def is_record(path: str) -> bool:
-    """Whether an actor's state is stored at this path."""
-    return _folder_of(parent_of(path)) == "state"
-
-
-def _record_in(path: str, data: bytes | None) -> Record | None:
-    return actor_records.decode(data or b"", Record) if is_record(path) else None
-
-
-def _shipped_class(it: Object) -> str:
-    fields = set(msgpack.decode(it.saved.base))
-    return next((name for name, own in _SHIPPED.items() if own <= fields), "")
+def _shipped_class(it: Object, kind: str) -> str:
+    if kind:
+        return kind if kind in COUNTERS else ""
+    return "KeyValue" if set(msgpack.decode(it.saved.base)) >= _KEY_VALUE else ""
 
 
 # ---- what to do with a znode that exists ---------------------------------------------------------
@@ -251,16 +257,20 @@ def obstacle(item: Item, present: Present) -> str:
 
 
 def _is_class(item: Item, present: Present) -> bool:
-    return bool(_CLASS.search(item.path)) and present.data[:5].isdigit()
+    return item.role is Role.CLASS and is_class(present.data)
+
+
+def is_job(path: str, present: Present) -> bool:
+    """Whether the cluster has a job's record at this path."""
+    return path.endswith(f"/{job_record.NAME}") and job_record.decode(present.data) is not None
 
 
 def new_data(item: Item, present: Present) -> bytes:
     """The data that a plain znode should have; bookkeeping of nodes and workers stays."""
     is_usage = item.path.endswith("/zookeeper_stats") and _is_within(item.path, _QUOTAS)
-    is_receipt = _folder_of(parent_of(item.path)) == actor_layout.RECEIPTS
-    if is_usage or is_receipt or _is_class(item, present) or _folder_of(item.path) == "state":
+    if is_usage or item.role in _BOOKKEEPING or _is_class(item, present):
         return present.data
-    then, now = _record_in(item.path, item.data), _record_in(item.path, present.data)
+    then, now = _record_in(item, item.data), _record_in(item, present.data)
     if then is None or now is None:
         return item.data or b""
     now.state, now.reminders = then.state, then.reminders | now.reminders
@@ -269,7 +279,7 @@ def new_data(item: Item, present: Present) -> bytes:
 
 def only_reminders(item: Item, present: Present) -> Item | None:
     """If an actor lacks reminders of the item: one that adds them, and keeps the present state."""
-    then, now = _record_in(item.path, item.data), _record_in(item.path, present.data)
+    then, now = _record_in(item, item.data), _record_in(item, present.data)
     if then is None or now is None or then.reminders.keys() <= now.reminders.keys():
         return None
     then.state = now.state
@@ -289,7 +299,7 @@ def differences(item: Item, present: Present) -> list[str]:
 
 def _is_same_state(it: Object, present: Present) -> bool:
     """The numbers that an import raises may be higher now, but not lower."""
-    saved, name, own = it.saved, _shipped_class(it), present.saved
+    saved, name, own = it.saved, _shipped_class(it, present.kind), present.saved
     # Other code may mean something else by the same bytes.
     is_known = it.class_name == name or (own and saved.shape in (0, own.shape))
     if saved.calls or (own and (saved.version != own.version or not is_known)):
@@ -301,7 +311,7 @@ def _is_same_state(it: Object, present: Present) -> bool:
     if then == now or not (name and now):
         return then == now
     old, new = msgpack.decode(then), msgpack.decode(now)
-    is_behind = any(new.get(each, 0) < old[each] for each in COUNTERS[name])
+    is_behind = any(new.get(each, 0) < old.get(each, 0) for each in COUNTERS[name])
     return not is_behind and _content(name, old) == _content(name, new)
 
 

@@ -30,10 +30,7 @@ from quorate.errors import Refused, UsageError
 from quorate.printable import printable
 
 _OUTCOMES = (CREATED, OVERWRITTEN, EQUAL, DIFFERENT, FAILED, SKIPPED, choices.EPHEMERAL)
-_ACTORS = (
-    "are actors. Restart their workers after the import, one at a time: until then, queries may "
-    "show the earlier state, and imported reminders may not run"
-)
+_ACTORS = "are actors with reminders. Restart their workers, or those reminders may not run"
 _LENT = "give the importer all permissions until an import has copied their children"
 _UNSURE = "count as equal, but without ADMIN their ACLs' passwords were not compared"
 
@@ -111,7 +108,8 @@ async def _write(writer: Writer, top: str) -> None:
 
 def _warnings(writer: Writer) -> list[str]:
     written = [at for at, it in writer.results.items() if it.outcome in (CREATED, OVERWRITTEN)]
-    actors = set(filter(choices.is_record, written))
+    items = [item for level in writer.plan.levels for item in level]
+    actors = {it.path for it in items if choices.has_reminders(it)}.intersection(written)
     found = ((actors, _ACTORS), (writer.lent, _LENT), (writer.unsure, _UNSURE))
     return [f"{len(it):,} znodes, such as {shown_path(min(it))}, {why}" for it, why in found if it]
 

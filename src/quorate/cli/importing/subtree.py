@@ -12,6 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from quorate.cli.importing.choices import Item, Object, ancestors_of
+from quorate.cli.importing.roles import receipts_for
 from quorate.cli.snapshot import bundle
 from quorate.cli.snapshot.files import with_data
 from quorate.client import AclEntry, Permission
@@ -33,7 +34,7 @@ from quorate.tree.tree import Tree
 
 @dataclass(slots=True)
 class Subtree:
-    """What a backup has at, below and above one path.
+    """What a backup has at, below and above one path, and the receipts of its actors.
 
     Attributes:
         items: by path.
@@ -141,12 +142,13 @@ class Collector:
 
 
 def _items(state: State, top: bytes) -> Iterator[Item]:
-    paths = [top, *(each.encode() for each in ancestors_of(top.decode()))]
+    tops = [top, *filter(None, [receipts_for(top.decode()).encode()])]
+    paths = [*tops, *(each.encode() for each in ancestors_of(top.decode()))]
     while paths:
         path = paths.pop()
         if (znode := state.znodes.shown(path)) is not None:
             yield _item(state, path.decode(), znode)
-            if is_within(path, top):
+            if any(is_within(path, each) for each in tops):
                 paths += znode.children or ()
 
 

@@ -41,6 +41,7 @@ DIFFERENT: Final = "different"
 FAILED: Final = "failed"
 SKIPPED: Final = "skipped"
 
+_JOBS: Final = "a queue with jobs"
 _TRIES: Final = 4
 _BATCH_BYTES: Final = 4 << 20
 """So much is under way at most, and the writes of other clients wait behind no more."""
@@ -127,6 +128,10 @@ class Writer:
                 return
         raise Refused("somebody keeps deleting it or its parent")
 
+    def _skip(self, path: str, reason: str) -> None:
+        self._placed.add(path)
+        self.results[path] = Result(SKIPPED, reason)
+
     # ---- a missing znode -------------------------------------------------------------------------
 
     async def _create(self, item: Item) -> None:
@@ -137,9 +142,11 @@ class Writer:
             raise NoAuth("its parent's sequence counter must be raised; that needs ADMIN there")
         if item.object is not None:
             kind = await require_class(self.client, path, item.object)
+            if choices.has_jobs(item, kind):
+                self._skip(path, _JOBS)
+                return
             if choices.is_held(item.object, kind) and not item.is_named:
-                self._placed.add(path)
-                self.results[path] = Result(SKIPPED, "it was held, and would stay so")
+                self._skip(path, "it was held, and would stay so")
                 return
         if self.is_dry:
             pass
@@ -192,6 +199,11 @@ class Writer:
             if item.is_parent_only:
                 return
             raise
+        if item.object is not None:
+            present = present._replace(kind=await require_class(self.client, path, item.object))
+        if choices.has_jobs(item, present.kind):
+            self._skip(path, _JOBS)
+            return
         if reason := choices.obstacle(item, present):
             raise Refused(reason)
         if loans.has_loan(present.acl):
@@ -216,7 +228,7 @@ class Writer:
 
     async def _resolve(self, item: Item, present: Present, parts: list[str]) -> Result:
         remark = " and ".join(parts)
-        if "data" in parts and (reason := await self._why_data_stays(item, present)):
+        if "data" in parts and (reason := self._why_data_stays(item, present)):
             return Result(DIFFERENT, f"{remark}; {reason}")
         if not self.overwrites:
             if "ACL" in parts or (added := choices.only_reminders(item, present)) is None:
@@ -232,8 +244,10 @@ class Writer:
             return Result(DIFFERENT, f"{remark}; somebody has changed it during the import")
         return Result(OVERWRITTEN, remark)
 
-    async def _why_data_stays(self, item: Item, present: Present) -> str:
-        if item.object is not None and await require_class(self.client, item.path, item.object):
+    def _why_data_stays(self, item: Item, present: Present) -> str:
+        if choices.is_job(item.path, present):
+            return "a job has its present record there, which is never overwritten"
+        if present.kind:
             return (
                 "it may have holders, and is never overwritten. If it was made anew, its numbers "
                 "may repeat: stop its users, delete it, and import it. To keep both states, "
