@@ -173,6 +173,8 @@ class Run:
             self._set_aside += 1
             if (name := _call_in(data)) and history.calls[name].amount > accounts.AMOUNT_MAX:
                 self._client.delete(path)  # it would be refused, and come back here
+            elif records.is_plain_call(records.decode(data, records.Letter)):
+                self._client.delete(path)  # its outcome is unknown to its caller
             else:
                 history.retried.add(name)
         if letters:

@@ -1,5 +1,6 @@
 """The data in the znodes of actors, as msgpack. Data with an unknown field is never rewritten."""
 
+import re
 from typing import Final
 
 import msgspec
@@ -14,6 +15,7 @@ NO_ARGUMENTS: Final = b" \x80"
 
 encode: Final = msgpack.encode
 
+_CALL_ID: Final = re.compile("[0-9a-f]{16}-[0-9]+")
 _REASON: Final = encode("reason")
 _TRACE_HEAD: Final = _REASON + b"\xda"  # a text with a length of 16 bits
 
@@ -144,6 +146,11 @@ def trace_of(data: bytes) -> bytes:
         return b""
     start = 1 + len(_TRACE_HEAD) + 2
     return data[start : start + int.from_bytes(data[start - 2 : start])]
+
+
+def is_plain_call(letter: Letter) -> bool:
+    """Whether it is a call without an idempotency key, whose id is a caller's and a number."""
+    return letter.reminder is None and _CALL_ID.fullmatch(letter.id) is not None
 
 
 def method_of(asked: bytes) -> str:

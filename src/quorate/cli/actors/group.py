@@ -356,8 +356,14 @@ async def _retry(reader: Reader, names: tuple[str, ...], is_all: bool) -> Answer
             )
         if each.letter is None:
             raise UsageError(f"{each.name} can only be dropped; {GARBLED}")
+        if records.is_plain_call(each.letter):
+            raise UsageError(
+                f"{each.name} is a call without an idempotency key, and its caller may have made "
+                "it again. Drop it; if it is still wanted, make it with `quorate actors call`"
+            )
     found = await reader.failed(None, with_stuck=False) if is_all else mail
-    mail = [each for each in found if each.letter]
+    calls = [each.name for each in found if each.letter and records.is_plain_call(each.letter)]
+    mail = [each for each in found if each.letter and not records.is_plain_call(each.letter)]
     acl = copyable((await reader.client.get_acl(ROOT)).entries) if mail else []
 
     async def move(each: Mail) -> None:
@@ -368,7 +374,8 @@ async def _retry(reader: Reader, names: tuple[str, ...], is_all: bool) -> Answer
             transaction.create(each.actor.mail(), data, sequential=True, acl=acl)
 
     garbled = [each.name for each in found if not each.letter]
-    return {"retried": await _change_each(mail, move)} | ({"garbled": garbled} if garbled else {})
+    left = {kind: names for kind, names in (("garbled", garbled), ("calls", calls)) if names}
+    return {"retried": await _change_each(mail, move)} | left
 
 
 @_subcommand("drop", _print_done)
