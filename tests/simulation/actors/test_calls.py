@@ -56,8 +56,10 @@ async def test_no_reply_leaves_before_its_save(on):
     with on.server.pause():
         call = asyncio.create_task(ann.deposit_at("open", 1))
         await on.noted("open")
-        assert (await ann.get(), await ann.get(), call.done()) == (1, 1, False)
-    assert await call == 2
+        query = asyncio.create_task(ann.get())
+        await asyncio.sleep(1)
+        assert (query.done(), call.done()) == (False, False)
+    assert (await call, await query in (1, 2)) == (2, True)
 
 
 @staged

@@ -235,7 +235,7 @@ async def test_an_idle_actor_keeps_no_large_answer_and_without_fields_no_record(
 
 
 def trusts_its_copy(patches):
-    patches.put(Batch, "_compare_version", lambda _: iter(()))
+    patches.put(Batch, "_compare", lambda *_: iter(()))
 
 
 @catches(trusts_its_copy)

@@ -69,3 +69,16 @@ def test_a_slow_or_older_reading_condemns_no_right_clock():
     date.note(5_000, 0, 300)
     date.note(1, 0, 200)
     assert [date.date_ms(it, 300) for it in (4_939, 5_300, 5_361)] == [5_000, 5_300, 5_000]
+
+
+@pytest.mark.parametrize("ahead_ms", [30_000, -30_000, DAY_MS])
+@staged
+async def test_a_delay_does_not_depend_on_the_clock_of_its_sender(on, ahead_ms):
+    """It counts from the cluster's date."""
+    await on.worker(Trial)
+    on.server.set_clock(sender := await on.connect(), ahead_ms=ahead_ms)
+    await sender.send(sender.actor("ann", Trial, delay_ms=10_000).end)
+    await asyncio.sleep(9)
+    assert not on.notes["end"]
+    await asyncio.sleep(2)
+    assert len(on.notes["end"]) == 1

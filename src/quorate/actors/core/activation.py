@@ -3,7 +3,8 @@
 Invariants:
     * a command is answered only after all the state that it has seen is saved
     * no command runs while another transaction holds the actor, or an earlier command's thread runs
-    * an answer without a save is a read, and needs the lease of the partition's lock
+    * an answer without a save is a read, and needs the lease of the partition's lock. It also needs
+      a linearizable look at the record, since any client can write that
 """
 
 from collections.abc import Callable
@@ -54,6 +55,8 @@ class Activation:
         self.joins = JoinedCalls(actor, hold, wakeups, self._executor, announce_call)
         self.mark = CrashMark(actor, hold, wakeups, suspects)
         self._record: CachedRecord | None = None  # None whenever the znode must be read again
+        self._loaded: CachedRecord | None = None  # the latest copy, also after it is dropped
+        self._unchecked: list[Job] | None = None  # queries for the look after the one under way
         self._batch: Batch | None = None
         self._queries = Queries(hold, self._executor, self.joins, self._settle)
         hold.counts["activations"] += 1
@@ -138,7 +141,7 @@ class Activation:
                     break
                 has_exited = False
                 yield from self._load()
-            elif joins.shares.must_reload and not record.is_writing:
+            elif (joins.shares.must_reload or not record.pzxid) and not record.is_writing:
                 joins.shares.must_reload, self._record = False, None
             elif executor.must_discard():
                 yield executor.exit
@@ -247,6 +250,9 @@ class Activation:
         else:
             (znode,) = yield from self._store.read(requests.get, actor.path("state"))
         record = CachedRecord(actor, self._code, znode)
+        old, self._loaded = self._loaded, record
+        if old and self._executor.instance and record.state not in (old.saved_state, old.state):
+            self._executor.is_outdated = True  # its ``_`` attributes may follow from the old state
         if znode is not None and record.is_empty:
             if self._refusals:  # a commit in doubt may have deleted the actor
                 yield from self._wakeups.read_alarm(actor.key)
@@ -333,14 +339,41 @@ class Activation:
         for job in self._queries.waiting():
             self._begin_query(job, record)
 
-    @property
-    def _may_be_stale(self) -> bool:
-        """Whether others may see a commit of this actor's state before the actor hears of it."""
-        is_publishing = self._batch is not None and self._batch.is_publishing
-        return is_publishing or self.joins.joint is not None
-
     def _begin_query(self, job: Job, record: CachedRecord) -> None:
-        instance, may_be_stale = self._executor.instance, self._may_be_stale
+        if job.is_joined or not self._code.has_fields:  # its transaction checks the record
+            self._run_query(job, record, may_be_stale=False)
+            return
+        self._queries.jobs[job] = True
+        if self._unchecked is None:
+            self._unchecked = [job]
+            self._hold.fibers.advance(self._check_queries())
+        else:
+            self._unchecked.append(job)
+
+    def _check_queries(self) -> Steps[None]:
+        """Compare the copy with the znode, once for all the queries that have come until then."""
+        while jobs := self._unchecked:
+            self._unchecked = []
+            (stat,) = yield from self._store.latest_stats(self.actor.path("state"))
+            record = self._record
+            is_stale = record is not None and not record.has_seen(stat)
+            if is_stale and record and not (record.is_writing or self.joins.joint):
+                if self.is_working:  # a command may be waiting for these queries
+                    self.joins.shares.must_reload = True
+                else:
+                    record = None
+                    self._record = None
+                self._start_fiber()
+            for job in jobs:
+                if record is None or record is not self._record or self._executor.instance is None:
+                    self._queries.jobs[job] = False
+                    self._start_fiber()
+                else:
+                    self._run_query(job, record, may_be_stale=is_stale)
+        self._unchecked = None
+
+    def _run_query(self, job: Job, record: CachedRecord, *, may_be_stale: bool) -> None:
+        instance = self._executor.instance
         state = None if may_be_stale else record.saved_state
         if job.joint is not None or instance is None:
             self._queries.begin(job, record, may_be_stale=may_be_stale)

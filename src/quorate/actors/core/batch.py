@@ -19,7 +19,7 @@ from quorate.actors.core.job import Job
 from quorate.actors.core.joining import JoinedCalls
 from quorate.actors.core.method_run import MethodRun, Outcome
 from quorate.actors.core.peer import Confirm
-from quorate.actors.core.record import ABSENT, CachedRecord, guards_of, parts_of
+from quorate.actors.core.record import ABSENT, CachedRecord, guards_of, is_current, parts_of
 from quorate.actors.core.wakeups import MAIL, WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors import receipts
@@ -53,7 +53,6 @@ class Batch:
 
     Attributes:
         refusals: how many of the actor's saves in a row were refused. If any, jobs run singly.
-        is_publishing: the save is under way, and writes znodes that others may see at once.
     """
 
     def __init__(
@@ -66,7 +65,7 @@ class Batch:
         refusals: int,
     ) -> None:
         self.jobs: list[Job] = []
-        self.refusals, self.is_publishing = refusals, False
+        self.refusals = refusals
         self._record, self._actor, self._code = record, record.actor, record.code
         self._hold, self._host, self._store, self._counts = hold, hold.host, hold.store, hold.counts
         self._wakeups, self._backlog, self._mark = wakeups, backlog, mark
@@ -170,7 +169,11 @@ class Batch:
             joins.on_own_command()
         job.answer, job.status = outcome.answer, Status.DONE
         if outcome.state is None:
-            run.release_callees(Ending.ABORTED)
+            # It may have failed only for a callee's outdated copy, which no save will check.
+            callees = [] if run.is_conflict else list(run.changes.values())
+            error = yield from self._compare(callees)
+            run.is_conflict |= error is not None
+            run.release_callees(Ending.ABORTED if error is None else Ending.UNKNOWN)
             self._on_failure(job, run, outcome)
             return job.ask is not None and not run.is_conflict
         self._last_run = run
@@ -316,21 +319,19 @@ class Batch:
         self._changes = [change, *others] if change is not None else others
         parts = self._operations()
         # Somebody else may have set or deleted the record that these jobs have seen.
-        must_check = change is None and bool(self.jobs) and record.version != ABSENT
+        has_read = record.version != ABSENT or self._code.has_fields
+        must_check = change is None and bool(self.jobs) and has_read
         error, record.is_writing = None, True
         if parts:
             parts += parts_of(self._store, record.check()) if must_check else ()
-            moves_alarm = change is not None and change.alarms[0] != change.alarms[1]
-            self.is_publishing = bool(others or record.outbox or self._parts or moves_alarm)
             self._counts["saves"] += 1
             error = yield from self._commit(parts)
             if error and not isinstance(error, RETRYABLE) and change and record.is_empty:
                 change.alarms = change.alarms[0], 0  # a full cluster must let an actor be deleted
                 record.is_in_the_way = True
                 error = yield from self._commit(self._operations())
-            self.is_publishing = False
         elif must_check:
-            error = yield from self._compare_version()
+            error = yield from self._compare([record.check()])
         record.is_writing = False
         self._mark.end(is_saved=error is None)
         if run is not None:
@@ -340,7 +341,7 @@ class Batch:
         if error is not None:
             return error
         if change is not None:
-            record.on_saved(change)
+            record.on_saved(change, self._hold.zxid_of)
             self._wakeups.set_alarm(self._actor.key, change.alarms[1])
         self._on_saved(confirm, has_written=bool(parts))
         return None
@@ -361,18 +362,18 @@ class Batch:
             parts += parts_of(self._store, each)
         return parts + self._parts + self._new_receipts + self._mark.deletion()
 
-    def _compare_version(self) -> Steps[QuorateError | None]:
-        at = self._store.at(self._actor.path("state"))
-        _, stat = yield from self._store.send_retrying(
-            lambda: [requests.sync(*at), requests.exists(*at)]
-        )
-        if isinstance(stat, QuorateError):
-            return stat
-        return None if stat.version == self._record.version else BadVersion(f"{at[1]} has changed")
+    def _compare(self, changes: list[Change]) -> Steps[QuorateError | None]:
+        """The error that a save would get for a record that has changed since it was read."""
+        paths = [each.actor.path("state") for each in changes]
+        stats = yield from self._store.latest_stats(*paths)
+        for change, path, stat in zip(changes, paths, stats, strict=True):
+            if not is_current(change, stat):
+                return BadVersion(f"{path} has changed")
+        return None
 
     def _on_saved(self, confirm: Confirm, *, has_written: bool) -> None:
         assert self._record.is_foreign or not self._record.is_dirty, "no answer before its save"
-        key, is_current = self._actor.key, has_written or self._hold.is_sure
+        key, is_sure = self._actor.key, has_written or self._hold.is_sure
         if self._has_run:
             self.refusals = 0
         for mail in self._consumed:
@@ -383,7 +384,7 @@ class Batch:
         for job in self.jobs:
             if job.ask is None:
                 self._wakeups.reset_pause(key, MAIL if job.mail else job.name)
-            elif is_current:
+            elif is_sure:
                 job.reply(job.status, job.answer, confirm)
             else:
                 job.reply(Status.AGAIN)

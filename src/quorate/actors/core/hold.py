@@ -70,6 +70,7 @@ class Hold:
         self.doubted: dict[str, None] = {}
         self.forgot_ms, self.renew = 0, renew
         self._guard: list[Request[Any]] = []
+        self._committed = Multi([])
 
     def folder(self, name: str) -> str:
         """The path of one of the partition's folders, such as "inbox"."""
@@ -113,6 +114,12 @@ class Hold:
         self._guard = self._guard or [self.lock.guard()]
         return self._guard
 
+    def zxid_of(self, path: str) -> int:
+        """The zxid at which the latest commit has written a path; 0 if that is not known."""
+        multi = self._committed
+        found = [number for number, part in enumerate(multi.parts) if part.path == path]
+        return 0 if not found else multi.zxids[found[-1]] if multi.zxids else multi.zxid
+
     def commit(self, parts: Sequence[Request[Any]]) -> Steps[QuorateError | None]:
         """Write ``parts`` atomically under the lock; return the error if the cluster refuses them.
 
@@ -123,6 +130,7 @@ class Hold:
         multi.is_bound = True
         error = yield self.store.send(multi)
         if not isinstance(error, QuorateError):
+            self._committed = multi
             return None
         is_lost = isinstance(error, (SessionExpired, ClientClosed))
         is_lost |= getattr(error, "path", "") == self.lock.path

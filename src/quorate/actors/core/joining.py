@@ -304,7 +304,7 @@ class JoinedCalls:
         for run in runs:
             run.release_callees(event)
         if event is Ending.COMMITTED and change.record:
-            record.on_saved(change)
+            record.on_saved(change, lambda _: 0)  # only the committer knows the zxid
             self._wakeups.set_alarm(record.actor.key, change.alarms[1])
             if wants_exit:
                 self._executor.request_exit()
@@ -351,7 +351,7 @@ class JoinedCalls:
         """Rewrite the saved record, so that a transaction in doubt fails unless it committed."""
         self._hold.note_doubt(self._actor.key)
         self._hold.counts["doubts"] += 1
-        same = Change(record.actor, record.version, record.data, (0, 0), [])
+        same = Change(record.actor, record.version, record.data, (0, 0), [], pzxid=record.pzxid)
         error = yield from self._hold.commit(parts_of(self._hold.store, same))
         if error is not None and not isinstance(error, (BadVersion, NodeExists, NoNode)):
             raise error  # ends the hold, which also prevents the commit

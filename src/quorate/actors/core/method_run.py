@@ -433,9 +433,8 @@ class MethodRun:
             return
         # An actor that has left the transaction and joined again has lost its earlier steps.
         are_writes = bool(known.record and change.record)
-        self.is_conflict |= (
-            known.joining != change.joining if are_writes else known.version != change.version
-        )
+        is_same = (known.version, known.pzxid) == (change.version, change.pzxid)
+        self.is_conflict |= known.joining != change.joining if are_writes else not is_same
         if change.step > known.step:
             self.changes[change.actor] = change
 

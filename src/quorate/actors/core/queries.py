@@ -1,7 +1,8 @@
 """The queries of one actor, which run beside its commands.
 
 Invariants:
-    * a query sees the last save; if others may know of a later commit, it reads the record's znode
+    * a query sees every write to its record that came before it; if the worker's copy lacks one, it
+      reads the record's znode
     * it begins only under the lease of the partition's lock
     * it returns only when the state that it has seen is stored
 """

@@ -12,10 +12,11 @@ from quorate.client.core import requests
 from quorate.client.core.actors.store import Store
 from quorate.client.core.actors.wire import Change
 from quorate.client.core.requests import Request
-from quorate.client.values import Znode
+from quorate.client.values import Stat, Znode
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import Actor, folder_of
 from quorate.protocol.actor_records import Record, Reminder, State
+from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 
 ABSENT: Final = -1
 ANSWER_KEEP_MS: Final = 300_000
@@ -30,6 +31,7 @@ class CachedRecord:
 
     Attributes:
         version: the znode's version; ``ABSENT`` if there is no znode.
+        pzxid: the znode's, which no save changes and no later znode has; 0 if it is not known.
         data: the znode's bytes as last read or saved; an empty record if there is no znode.
         content: the decoded record, with the changes. A state that cannot be loaded stays as read.
         is_foreign: the znode's data cannot be decoded as a record, and must not be overwritten.
@@ -47,6 +49,7 @@ class CachedRecord:
     def __init__(self, actor: Actor, code: Code, znode: Znode | None) -> None:
         self.actor, self.code = actor, code
         self.version = ABSENT if znode is None else znode.version
+        self.pzxid = ABSENT_ZXID if znode is None else znode.stat.pzxid
         self.data = records.encode(Record()) if znode is None else znode.data
         record = records.decode(self.data, Record)
         self.content, self.is_foreign = record or Record(), record is None
@@ -115,11 +118,11 @@ class CachedRecord:
         assert not self.is_dirty, "no unsaved change is written with them"
         data = records.encode(replace(self.content, state=self.state))
         dates = alarms.get(self.actor.key, 0), self.alarm_ms if self.reminders else 0
-        return Change(self.actor, self.version, data, dates, [])
+        return Change(self.actor, self.version, data, dates, [], pzxid=self.pzxid)
 
-    def on_defaults_saved(self, change: Change) -> None:
+    def on_defaults_saved(self, change: Change, zxid_of: Callable[[str], int]) -> None:
         """Note that commit. Reminders and answers may have changed meanwhile, but no field."""
-        self._advance(change)
+        self._advance(change, zxid_of)
         self.is_stored, self.is_unseen = True, self.content.state is None
         self.content.state, self._saved = self.state, (self.state, self._saved[1])
 
@@ -199,7 +202,9 @@ class CachedRecord:
 
     def check(self, hold: str = "") -> Change:
         """What a save must check if it has only read this actor, under the lock ``hold``."""
-        return Change(self.actor, self.version, b"", (0, 0), [], hold)
+        is_blank = self.version == ABSENT and not self.code.has_fields  # nothing was read
+        pzxid = 0 if is_blank else self.pzxid
+        return Change(self.actor, self.version, b"", (0, 0), [], hold, pzxid=pzxid)
 
     def change(self, alarms: Mapping[str, int], date_ms: Callable[[], int]) -> Change:
         """What a save must write, given the stored ``alarms``. Drops old or excess answers."""
@@ -208,16 +213,25 @@ class CachedRecord:
             self._drop_old_answers(date_ms())
         assert not self.is_foreign, "data that is no record is never overwritten"
         dates = (alarms.get(self.actor.key, 0), self.alarm_ms)
-        return Change(self.actor, self.version, records.encode(record), dates, list(self.outbox))
+        data, posts = records.encode(record), list(self.outbox)
+        return Change(self.actor, self.version, data, dates, posts, pzxid=self.pzxid)
 
-    def _advance(self, change: Change) -> None:
+    def has_seen(self, stat: Stat | None) -> bool:
+        """Whether this copy has every write that the znode had when ``stat`` was read."""
+        if stat is None:
+            return self.version == ABSENT
+        return stat.pzxid == self.pzxid and stat.version <= self.version
+
+    def _advance(self, change: Change, zxid_of: Callable[[str], int]) -> None:
         assert change.version == self.version, "each change is committed once, in order"
+        if self.version in (ABSENT, requests.VERSION_MAX):  # the change has created the znode
+            self.pzxid = zxid_of(self.actor.path("state"))
         self.version = 0 if self.version == requests.VERSION_MAX else self.version + 1
         self.data = change.record
 
-    def on_saved(self, change: Change) -> None:
+    def on_saved(self, change: Change, zxid_of: Callable[[str], int]) -> None:
         """Make the copy clean and advance its version, after ``change`` has been committed."""
-        self._advance(change)
+        self._advance(change, zxid_of)
         self.saved_state = self.state
         self._saved = self.content.state, self.content.reminders
         self.outbox, self.is_dirty = [], False
@@ -252,14 +266,31 @@ def _paths_of(root: str, actor: Actor) -> tuple[bytes, str]:
     return (root + path).encode(), path
 
 
+def is_current(change: Change, stat: Stat | None) -> bool:
+    """Whether the znode with this Stat is still the record from which a change was made."""
+    if stat is None:
+        return change.version == ABSENT
+    return stat.version == change.version and change.pzxid in (0, stat.pzxid)
+
+
+def checks_of(store: Store, change: Change) -> list[Request[Any]]:
+    """What fails if a record was created since it was read, which its version may not show."""
+    is_creation = change.version == ABSENT and change.record  # that fails by itself
+    if is_creation or not change.pzxid or not store.host.has_extensions():
+        return []
+    zxids = (ABSENT_ZXID, ANY_ZXID) if change.version == ABSENT else (ANY_ZXID, change.pzxid)
+    return [requests.unchanged(*_paths_of(store.host.root, change.actor), *zxids)]
+
+
 def parts_of(store: Store, change: Change) -> list[Request[Any]]:
     """The operations of a transaction that write one actor's record, alarm and sent messages."""
     actor, (old_ms, new_ms) = change.actor, change.alarms
     wire_path, path = _paths_of(store.host.root, actor)
-    parts: list[Request[Any]] = []
+    parts = checks_of(store, change)
     if not change.record:
-        is_absent = change.version == ABSENT  # only an actor without fields joins like that
-        return [] if is_absent else [requests.check(wire_path, path, change.version)]
+        if change.version != ABSENT:
+            parts.append(requests.check(wire_path, path, change.version))
+        return parts
     if change.version == requests.VERSION_MAX:  # the next version would be negative
         parts.append(store.deletion(path, change.version))
     if change.version in (ABSENT, requests.VERSION_MAX):

@@ -6,10 +6,8 @@ Invariants:
       of such a call is still refused
 """
 
-from typing import Any
-
 from quorate.actors.core.hold import Hold
-from quorate.actors.core.record import ABSENT, CachedRecord, parts_of
+from quorate.actors.core.record import ABSENT, CachedRecord, checks_of, parts_of
 from quorate.actors.core.wakeups import WakeupSchedule
 from quorate.client.core import requests
 from quorate.client.core.actors.fibers import Steps
@@ -26,7 +24,7 @@ def store_defaults(
     error = yield from hold.commit(parts_of(hold.store, change))
     record.is_writing = False
     if error is None:
-        record.on_defaults_saved(change)
+        record.on_defaults_saved(change, hold.zxid_of)
         wakeups.set_alarm(record.actor.key, change.alarms[1])
     return error
 
@@ -47,7 +45,7 @@ def can_remove(record: CachedRecord, hold: Hold, wakeups: WakeupSchedule) -> boo
 def remove(record: CachedRecord, hold: Hold, wakeups: WakeupSchedule) -> Steps[None]:
     """Delete an empty record and its alarm."""
     actor, store, alarm_ms = record.actor, hold.store, wakeups.alarms.get(record.actor.key, 0)
-    parts: list[requests.Request[Any]] = [store.deletion(actor.path("state"), record.version)]
+    parts = [*checks_of(store, record.check()), store.deletion(actor.path("state"), record.version)]
     if alarm_ms:
         parts.append(store.deletion(actor.alarm(alarm_ms)))
     if record.unconfirmed_ms:

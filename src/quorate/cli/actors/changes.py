@@ -68,15 +68,18 @@ async def _delete_record(client: Client, actor: Actor, hold: Hold, acl: Sequence
     forgot_ms = int(noted) if noted.isdigit() else 0
     rest = records.encode(Record(answers=record.answers, forgot_ms=record.forgot_ms))
 
+    has_zxids = _host(client).has_extensions()
+    condition: dict[str, Any] = {"if_unchanged": znode} if has_zxids else {"version": znode.version}
+
     async def write(*, keeps_answers: bool) -> None:
         async with client.transaction(under=hold) as transaction:
             for path in alarms:
                 transaction.delete(path)
             if keeps_answers:
-                transaction.set(actor.path("state"), rest, version=znode.version)
+                transaction.set(actor.path("state"), rest, **condition)
                 transaction.create(actor.alarm(asked_ms + ANSWER_KEEP_MS), acl=acl)
             else:  # as in ``upkeep.remove``, a late repeat of such a call is refused
-                transaction.delete(actor.path("state"), version=znode.version)
+                transaction.delete(actor.path("state"), **condition)
                 if asked_ms > forgot_ms:
                     transaction.set(states, b"%d" % asked_ms)
 

@@ -10,8 +10,7 @@ from msgspec.structs import replace
 
 from quorate.actors.classes import ActorClass
 from quorate.actors.context import Running
-from quorate.actors.core import batch
-from quorate.actors.core.activation import Activation
+from quorate.actors.core import batch, record
 from quorate.actors.core.batch import Batch
 from quorate.actors.core.hold import Hold
 from quorate.actors.core.job import Job
@@ -124,22 +123,10 @@ def keeps_older_connections(self: WorkerCore, peer: Peer) -> None:
 # ---- queries -------------------------------------------------------------------------------------
 
 
-@GROUP.mutant(Hold, "is_sure", _SOURCE)
-def answers_queries_when_unsure(_self: Hold) -> bool:
-    """A query runs only while the hold is sure."""
+@GROUP.mutant(CachedRecord, "has_seen", _SOURCE)
+def answers_from_an_outdated_copy(*_: Any) -> bool:
+    """A query reads the record if that has a write which the worker's copy lacks."""
     return True
-
-
-@GROUP.mutant(Activation, "_may_be_stale", _SOURCE)
-def answers_from_memory_while_joined(self: Activation) -> bool:
-    """A query reads the record while its actor has joined a transaction."""
-    return self._batch is not None and self._batch.is_publishing
-
-
-@GROUP.mutant(Activation, "_may_be_stale", _SOURCE)
-def answers_from_memory_during_a_wide_save(self: Activation) -> bool:
-    """A query reads the record during a save that also changes other znodes."""
-    return self.joins.joint is not None
 
 
 # ---- joined commands -----------------------------------------------------------------------------
@@ -163,7 +150,7 @@ def leaves_awaited_queries_out(_self: MethodRun) -> bool:
 def commits_without_checking_reads(original: Any, *given: Any) -> Change:
     """A save checks the version of each record that its command has read."""
     change: Change = original(*given)
-    return replace(change, version=ABSENT)
+    return replace(change, version=ABSENT, pzxid=0)
 
 
 @GROUP.mutant(JoinedCalls, "prevent_commit", _SOURCE)
@@ -182,3 +169,18 @@ def accepts_a_callee_that_joined_twice(original: Any, self: MethodRun, change: C
 def refuses_joins_during_a_drain(original: Any, self: Partition, key: str, job: Job) -> Any:
     """A partition that is being handed over takes joined calls, or makes them start over."""
     return Status.MOVED if self._hold.is_closing and job.joint else original(self, key, job)
+
+
+# ---- records that somebody else has written ------------------------------------------------------
+
+
+@GROUP.mutant(record, "checks_of", _SOURCE)
+def saves_over_a_new_znode(*_: Any) -> list[Request[Any]]:
+    """A save fails if its record was created again, even with the same version."""
+    return []
+
+
+@GROUP.mutant(Batch, "_compare", _SOURCE)
+def refuses_for_an_outdated_copy(*_: Any) -> Any:
+    """A command that saves nothing is answered only if the records that it has read are current."""
+    return iter(())

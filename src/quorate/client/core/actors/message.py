@@ -21,8 +21,8 @@ class Message(NamedTuple):
     trace: bytes = b""
     fingerprint: bytes = b""
 
-    def letter(self, host: Host) -> bytes:
-        """The data of its znode, if it is sent now."""
-        name, date_ms = (self.receipt or host.unique(12)).hex(), host.date_ms()
+    def letter(self, host: Host, date_ms: int = 0) -> bytes:
+        """The data of its znode, if it is sent at this date, or else now."""
+        name, date_ms = (self.receipt or host.unique(12)).hex(), date_ms or host.date_ms()
         due_ms = self.delay_ms and date_ms + self.delay_ms
         return encode_letter(Letter(name, self.asked, date_ms, due_ms=due_ms), self.trace)

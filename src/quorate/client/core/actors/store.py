@@ -12,15 +12,17 @@ from quorate.client.core.actors import identity
 from quorate.client.core.actors.fibers import Steps, Wait
 from quorate.client.core.actors.host import Host
 from quorate.client.core.actors.identity import Description
+from quorate.client.core.draft import conditional
 from quorate.client.core.recipes.participant import RETRY_MS, TRANSIENT, value_of
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import BadVersion, ClientClosed, Conflict, NoAuth, NodeExists, NoNode
-from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event, Znode
+from quorate.client.values import OPEN_ACL, AclEntry, Contender, Event, Stat, Znode
 from quorate.errors import UsageError
 from quorate.protocol import recipe_layout
-from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT, Actor
+from quorate.protocol.actor_layout import FOLDERS, PARTITIONS, ROOT, Actor, folder_of
 from quorate.protocol.actor_records import Letter, decode
+from quorate.protocol.groups import ANY_ZXID
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create
 
@@ -150,6 +152,20 @@ class Store:
         znode: Znode | None = None if isinstance(found, NoNode) else value_of(found)
         return znode
 
+    def latest_stats(self, *paths: str) -> Steps[list[Stat | None]]:
+        """Read the Stats of znodes linearizably; None for one that does not exist."""
+        places = [self.at(path) for path in paths]
+        answers = yield from self.send_retrying(
+            lambda: [read(*at) for at in places for read in (requests.sync, requests.exists)]
+        )
+        return [None if isinstance(it, NoNode) else value_of(it) for it in answers][1::2]
+
+    def read_date(self, actor: Actor) -> Steps[int]:
+        """The cluster's date, from a write that changes nothing in an actor's partition."""
+        at = self.at(folder_of(actor.kind, actor.partition, "failed"))
+        (stat,) = yield from self.send_retrying(lambda: [requests.set_data(*at, b"", None)])
+        return int(value_of(stat).mtime)
+
     def queue(self, path: str, label: str) -> Steps[list[Contender]]:
         """List the contenders of the lock or other recipe at ``path``, oldest first."""
         (names,) = yield from self.read(requests.children, path)
@@ -166,11 +182,16 @@ class Store:
             if not isinstance(answer, NodeExists):
                 value_of(answer)
 
-    def replace(self, path: str, data: bytes, version: int) -> Steps[object]:
-        """Set a znode's data if it has this version; return the value or the error."""
-        (answer,) = yield from self.send_retrying(
-            lambda: [requests.set_data(*self.at(path), data, version)]
-        )
+    def replace(self, path: str, data: bytes, version: int, mzxid: int = 0) -> Steps[object]:
+        """Set a znode's data if it has this version and ``mzxid``; return the value or error."""
+
+        def make() -> list[Request[Any]]:
+            write = requests.set_data(*self.at(path), data, version)
+            if not (mzxid and self.host.has_extensions()):
+                return [write]
+            return [conditional(write, requests.unchanged(*self.at(path), mzxid, ANY_ZXID))]
+
+        (answer,) = yield from self.send_retrying(make)
         return answer
 
     # ---- a class -------------------------------------------------------------------------------
@@ -232,7 +253,7 @@ class Store:
             value_of(answer)
         elif (znode := (yield from self.latest(top))) is not None and not znode.data:
             yield from self.ensure(*paths)
-            answer = yield from self.replace(top, data, znode.stat.version)
+            answer = yield from self.replace(top, data, znode.version, znode.stat.mzxid)
             if not isinstance(answer, BadVersion):
                 value_of(answer)
 

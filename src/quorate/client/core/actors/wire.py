@@ -113,6 +113,7 @@ class Change(Struct, array_like=True):
         hold: for a joined actor, the name of the znode of its partition lock.
         joining: identifies this participation of the actor in the transaction.
         step: how many commands the actor has run since it joined.
+        pzxid: of that record. It tells the znode from a later one, which repeats the versions.
     """
 
     actor: Actor
@@ -123,6 +124,7 @@ class Change(Struct, array_like=True):
     hold: str = ""
     joining: bytes = b""
     step: int = 0
+    pzxid: int = 0
 
     @property
     def size_bytes(self) -> int:
