@@ -87,7 +87,7 @@ async def test_another_class_under_a_name_in_use_is_refused(on, define):
             await attempt()
     assert list(await name_refusals(on.client, [loyalty])) == ["Account"]
     points = define(*LOYALTY, above="@quorate.named('Points')")
-    await on.worker(define("moved"), points)
+    await on.worker(define(), points)
     assert [await on.client.actor("ann", it).add() for it in (billing, points)] == [2, 1]
 
 
@@ -170,27 +170,17 @@ async def test_a_class_without_fields_keeps_its_name_while_it_has_a_worker(on, d
     assert await name_refusals(on.client, [mailer])
 
 
-@pytest.mark.parametrize("is_imported", [True, False])
+@pytest.mark.parametrize("fields", ["cents", "cents level"])
 @staged
-async def test_a_twin_is_refused_while_its_program_defines_the_original(
-    on, define, is_imported, tmp_path, monkeypatch
-):
-    """It has not moved, then. Only an exact copy may follow the original's last worker."""
-    worker = await on.worker(define("mall.billing"))
-    await (await on.worker(define("canary", above="@quorate.named('Account')"))).close()
-    del sys.modules["canary"]
-    (file := tmp_path / "mall" / "billing.py").parent.mkdir()
-    file.write_text("raise SystemExit\n@dataclass\nclass Account: ...")
-    monkeypatch.syspath_prepend(tmp_path)
-    if not is_imported:
-        del sys.modules["mall.billing"]
-    copy, twin = define("copied"), define("loyalty", "cents level")
-    for each in (copy, twin):
-        with pytest.raises(quorate.InvalidClass, match=r"billing\.Account.*@quorate\.named"):
-            await on.worker(each)
+async def test_a_class_from_a_new_module_must_declare_its_name(on, define, fields):
+    """Even an exact copy, after the last worker has stopped. The first module stays admitted."""
+    worker = await on.worker(first := define())
+    assert await on.client.actor("ann", first).add() == 1
     await worker.close()
-    assert [bool(await name_refusals(on.client, [it])) for it in (copy, twin)] == [False, True]
-    file.write_text("from loyalty import Account")
-    if is_imported:
-        sys.modules["mall.billing"].Account = twin
-    await on.worker(twin)
+    del sys.modules["billing"]
+    with pytest.raises(quorate.InvalidClass, match=r'billing\.Account.*named\("Account"\)'):
+        await on.worker(define("loyalty", fields))
+    worker = await on.worker(moved := define("loyalty", fields, above="@quorate.named('Account')"))
+    assert await on.client.actor("ann", moved).add() == 2
+    await worker.close()
+    assert not await name_refusals(on.client, [define()])

@@ -11,19 +11,14 @@ from quorate.client.core.recipes.participant import value_of
 from quorate.client.errors import BadVersion, NoAuth
 from quorate.client.values import Znode
 from quorate.errors import InvalidClass
-from quorate.objects.values.names import is_same_module
 from quorate.protocol.actor_layout import ROOT, folder_of
 
 
 class Program(Protocol):
-    """What a worker can tell about a stored class from its own program. In doubt, both say no."""
+    """What a worker can tell about a stored class from its own program. In doubt, it says no."""
 
     def lacks(self, old: Description) -> bool:
         """Whether the program no longer has the class."""
-        ...
-
-    def has_apart(self, old: Description) -> bool:
-        """Whether the program defines the class, apart from those of the worker."""
         ...
 
 
@@ -45,12 +40,6 @@ def register(store: Store, new: Description, program: Program, partitions: int) 
             if isinstance(answer, BadVersion):
                 continue
             value_of(answer)
-        old = identity.releases_in(znode.data)[-1:]
-        if old and not (new.is_named or is_same_module(new.module, old[0].module)):
-            store.host.report(
-                f"{new} serves the actors of {old[0].module}.{new.name}; if it is another class, "
-                "stop this worker, and give the class a name of its own with @quorate.named"
-            )
         yield from store.prepare(new.name, partitions, new)
         return
 
@@ -59,7 +48,7 @@ def check(store: Store, new: Description, program: Program) -> Steps[Znode | Non
     """Return the class's znode, and change nothing.
 
     Raises:
-        InvalidClass: the name is another class's, or the class was renamed and does not say so.
+        InvalidClass: the name is another class's, or the class was renamed or moved in silence.
     """
     znode = yield from store.latest(f"{ROOT}/{new.name}")
     data = znode.data if znode else b""
@@ -68,11 +57,8 @@ def check(store: Store, new: Description, program: Program) -> Steps[Znode | Non
         (workers,) = yield from store.read(requests.children, f"{ROOT}/{new.name}/workers")
         if workers or not identity.inherits_nothing(new, releases):
             raise error
-    elif others := list(filter(program.has_apart, identity.moved_from(new, releases))):
-        # A copy that starts after the original has stopped is a release in a new file.
-        (workers,) = yield from store.read(requests.children, f"{ROOT}/{new.name}/workers")
-        if workers or not identity.is_copy(new, others[-1]):
-            raise identity.refusal(new, others[-1])
+    elif old := identity.moved_from(new, releases):
+        raise identity.refusal(new, old)
     # A class whose znode has only the digits has had workers, so its name is not new.
     if not new.is_named and not data.isdigit() and all(it.is_unserved for it in releases):
         (names,) = yield from store.read(requests.children, ROOT)

@@ -1,6 +1,5 @@
 """Inspects this process's classes and modules for ``client/core/actors/identity.py``."""
 
-import ast
 import dataclasses
 import sys
 from collections.abc import Iterable
@@ -41,8 +40,7 @@ class Program:
     """Looks for stored classes in the program of a worker of ``classes``. Imports nothing."""
 
     def __init__(self, classes: Iterable[type]) -> None:
-        self._classes = list(classes)
-        self.served = [description_of(interface_of(it, is_async=True)) for it in self._classes]
+        self.served = [description_of(interface_of(it, is_async=True)) for it in classes]
 
     def lacks(self, old: Description) -> bool:
         """Whether this program evidently no longer has a class."""
@@ -50,21 +48,6 @@ class Program:
             return False
         found = _imported(old)
         return _spec_of(old.module) is None if found is None else not found
-
-    def has_apart(self, old: Description) -> bool:
-        """Whether its module still defines a class, which shares no code with a served one."""
-        if (found := _imported(old)) is not None:
-            return any(
-                not any(own in it.__mro__ or it in own.__mro__ for own in self._classes)
-                for it in found
-                if dataclasses.is_dataclass(it)
-            )
-        try:
-            tree = ast.parse(Path(getattr(_spec_of(old.module), "origin", "") or "").read_bytes())
-        except OSError, SyntaxError, ValueError:
-            return False
-        classes = [each for each in tree.body if isinstance(each, ast.ClassDef)]
-        return any(each.name == old.attribute and each.decorator_list for each in classes)
 
 
 def _imported(old: Description) -> list[type] | None:

@@ -137,8 +137,15 @@ def _of_classes(verb, kinds, author, program, *, is_declared=False):
         if cls.kind == "actor" or author.random() < 0.5:
             index = program.modules.index(cls.module) + (cls.kind not in ENUMS)
             program.modules.insert(index, module := author.name("shop_"))
-        cls.module = module
+        _put_into(cls, module)
     return [cls]
+
+
+def _put_into(cls, module):
+    """A worker refuses an actor's class that has moved, unless it declares its name."""
+    if cls.kind == "actor":
+        cls.declared = cls.declared or cls.name
+    cls.module = module
 
 
 def _of_modules(verb, author, program, *, is_declared=False):
@@ -162,7 +169,7 @@ def _of_modules(verb, author, program, *, is_declared=False):
     for cls in inside:
         if is_declared:
             _declare(program, cls)
-        cls.module = new
+        _put_into(cls, new)
     return inside
 
 

@@ -1,8 +1,8 @@
 """Decides whether two classes of one name are releases of one class, or unrelated.
 
 The rule: a class that declares its name is the class of that name. Any other must agree with a
-recent release in two of three traits: its module, its fields and its methods. Its worker must also
-not be part of a program that still defines that release in another module.
+recent release in two of three traits: its module, its fields and its methods. A worker's class must
+also come from the module of one: a moved class looks exactly like another of the same name.
 """
 
 from collections.abc import Sequence
@@ -91,11 +91,11 @@ def is_copy(new: Description, old: Description) -> bool:
     return (new.fields, new.methods) == (old.fields, old.methods)
 
 
-def moved_from(new: Description, releases: Sequence[Description]) -> list[Description]:
-    """The latest release of each module, if ``new`` is from a module that is new to the class."""
-    is_known = new.is_named or any(is_same_module(new.module, old.module) for old in releases)
-    latest = {old.module: old for old in releases if not old.is_unserved}
-    return [] if is_known else list(latest.values())
+def moved_from(new: Description, releases: Sequence[Description]) -> Description | None:
+    """The latest release, if ``new`` is from a module that no worker has had, and has no name."""
+    served = [old for old in releases if not old.is_unserved]
+    is_known = new.is_named or any(is_same_module(new.module, old.module) for old in served)
+    return served[-1] if served and not is_known else None
 
 
 def _agreements(new: Description, old: Description) -> int:
