@@ -61,6 +61,8 @@ class ActorClass:
             name + b" " for name, each in self.methods.items() if suspends(each.function)
         )
         self.layout, self.whole = _layout_of(self.cls, self.name), Record(self.cls)
+        if refusals := self.layout.refusals() + interface.refusals():
+            raise InvalidClass(refusals[0])
         _store_class_defaults(self.layout)
         self.has_only_fields = all(
             each.attributes == {name for name in each.fields if name[0] != "_"}

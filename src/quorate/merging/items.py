@@ -3,12 +3,19 @@
 import json
 import re
 from datetime import UTC, date, datetime
-from typing import Any, Final
+from enum import Enum
+from inspect import isabstract
+from types import UnionType
+from typing import Annotated, Any, Final, Unpack, get_origin, is_protocol
 
 import msgspec
+from msgspec.inspect import CustomType, type_info
 
 from quorate.errors import RemoteProtocolError, UsageError
+from quorate.objects.values.annotations import parts_of
 from quorate.objects.values.models import is_model
+from quorate.objects.values.records import is_declared
+from quorate.objects.values.specs import is_table
 from quorate.protocol.merging_rows import split
 
 ITEM_BYTES_MAX: Final = 16_384
@@ -17,6 +24,7 @@ DEPTH_MAX: Final = 200
 
 _PATH: Final = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _FOREIGN: Final = re.compile(rb'\{"\$(?:member|code|bit|tuple|fields)":').search  # spelling.py
+_FORMS: Final = (object, Any, Annotated, UnionType)
 _UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, OverflowError, RecursionError)
 
 
@@ -53,7 +61,13 @@ class Items:
 
     def __init__(self, annotation: Any, field: str, *, are_keys: bool) -> None:
         self.annotation, self.has_names = annotation, False
-        self._decode = msgspec.json.Decoder(annotation, dec_hook=_model_of).decode
+        try:
+            _check_annotation(annotation)
+            self._decode = msgspec.json.Decoder(annotation, dec_hook=_model_of).decode
+        except NotImplementedError:
+            raise TypeError("a default depends on self; set it in __attrs_post_init__") from None
+        except (NameError, SyntaxError) as error:
+            raise TypeError(f"in an annotation, {error}; write a valid type") from None
         self._field, self._are_keys = field, are_keys
 
     def decode(self, text: bytes) -> Any:
@@ -98,6 +112,22 @@ class Items:
 
     def _refusal(self, item: object, reason: str) -> UsageError:
         return UsageError(f"{self._field} cannot take {item!r:.80}: {reason}")
+
+
+def _check_annotation(annotation: Any) -> None:
+    """Raise ``TypeError`` for a part of an annotation that no item could fit."""
+    for hint, where, _, is_cycle in parts_of(annotation, "its item"):
+        cls = get_origin(hint) or hint
+        if is_cycle or cls is Unpack:
+            raise TypeError(f"{where} is recursive or variadic; use a frozen dataclass")
+        is_class = isinstance(cls, type) and cls not in _FORMS and "._" not in where
+        if not is_class or is_model(cls) or isabstract(cls) or is_protocol(cls):
+            continue
+        if not (is_declared(cls) or is_table(cls) or issubclass(cls, (tuple, Enum))) and (
+            isinstance(type_info(cls), CustomType)
+        ):
+            advice = "use strings, numbers, dates, tuples, enums and frozen dataclasses"
+            raise TypeError(f"{where} cannot be a {cls.__name__}; {advice}")
 
 
 def path_of(key: bytes) -> list[bytes]:

@@ -74,7 +74,7 @@ class ObjectClass:
         is_shipped: it comes with quorate. Equal on all nodes, since the fingerprint covers it.
         methods: the commands and queries, by encoded name.
         node_layout, node_methods: for calls that run in every node, by the rules of level 2.
-        findings: what the check of its source has found (``side_effects.py``).
+        findings: what the check of its source (``side_effects.py``) and annotations has found.
         is_transparent: attribute access and operators on its state cannot bypass the undo journal.
     """
 
@@ -107,8 +107,13 @@ class ObjectClass:
             self.node_methods = {key.encode(): each for key, each in in_nodes.items()}
         queries = {key for key, each in methods.items() if each.is_query}
         own = findings(Source(cls, with_conversion=previous is not None), queries)
-        earlier = self.previous.findings if self.previous else []
-        self.findings: list[str] = list(dict.fromkeys([*earlier, *own]))
+        try:
+            self._refusals: list[str] = self.layout.refusals() + self.interface.refusals()
+        except InvalidClass as error:
+            self._refusals = [str(error)]
+        # The annotations of an earlier version describe what is stored, which no edit can change.
+        earlier = [it for it in older.findings if it not in older._refusals] if older else []  # noqa: SLF001
+        self.findings: list[str] = list(dict.fromkeys([*earlier, *own, *self._refusals]))
         instrument(cls, self.code.texts, self.layout.records)
         self.is_transparent = all(map(is_transparent, self.layout.records))
 
@@ -116,7 +121,9 @@ class ObjectClass:
         return f"{self.name} version {self.version}"
 
     def check_source(self) -> None:
-        """Raise ``InvalidClass`` if the static check has found forbidden code."""
+        """Raise ``InvalidClass`` if the static check has found a forbidden annotation or code."""
+        if self._refusals:
+            raise InvalidClass(self._refusals[0])
         if self.findings:
             lines = [f"{self.cls.__name__} cannot be replicated:", *self.findings]
             raise InvalidClass("\n  ".join(lines))

@@ -31,6 +31,7 @@ from quorate.objects.value_codec import EXACT, ValueCodec
 from quorate.objects.values import Unfit
 from quorate.objects.values.meaning import Meaning
 from quorate.objects.values.records import ABSENT
+from quorate.objects.values.specs import UNREADABLE, unreadable
 from quorate.objects.wire import RESULT
 
 ARGUMENTS_BYTES_MAX: Final = 1 << 26
@@ -80,7 +81,10 @@ class Method:
         self.is_query, self._runner = is_query, "worker" if is_async else "node"
         parameters = list(inspect.signature(function).parameters.values())[1:]
         self.signature = inspect.Signature(parameters)
-        self.hints: dict[str, Any] = get_type_hints(function, include_extras=True)
+        try:
+            self.hints: dict[str, Any] = get_type_hints(function, include_extras=True)
+        except UNREADABLE as error:
+            raise unreadable(self.title, error) from None
         self._durations = {
             key for key, hint in self.hints.items() if key.endswith("_ms") and hint in _NUMBERS
         }
@@ -110,7 +114,7 @@ class Method:
         self._wants_exact = bool(self._result.shape.fitting) or any(  # else the plain form is exact
             leaf is datetime for _, leaf in codec.walk_hint(self._result.hint, "")
         )
-        self._wants_exact |= self._result.needs_names
+        self._wants_exact |= self._result.needs_names or self._result.has_zones
         self._takes_scalars = self._is_plain and not any(each.needs_names for each in codecs)
         self._gives_scalars = self._result.is_plain and not self._result.needs_names
         self._is_read_as_is = self._gives_scalars and not self._result.shape.has_defaults
@@ -134,6 +138,10 @@ class Method:
         ]
         options: Any = {"kw_only": True, "forbid_unknown_fields": True, "array_like": is_array}
         return codec.decoder(msgspec.defstruct(self.name, fields, **options)).decode
+
+    def refusals(self) -> list[str]:
+        """Why new code must not have these annotations, although stored calls can be decoded."""
+        return [it for each in (*self._codecs.values(), self._result) for it in each.refusals()]
 
     @property
     def usage(self) -> str:
@@ -398,6 +406,10 @@ class Interface:
             raise unresolved(self.name, error) from None
         if not self.methods:
             raise InvalidClass(f"{cls.__name__} has no public method, so nothing could call it")
+
+    def refusals(self) -> list[str]:
+        """Why new code must not have the annotations of these methods."""
+        return [it for method in self.methods.values() for it in method.refusals()]
 
     def method_for(self, function: object) -> Method:
         """Return the ``Method`` for a function such as ``Stock.take``. Raises UsageError."""

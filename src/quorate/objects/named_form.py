@@ -115,7 +115,9 @@ class NamedWriter:
             if self._is_decoded and each is None and type(None) not in inner.scalars:
                 continue  # a default that does not fit, as in ``note: str = None``
             found[name] = self._value(each, inner, depth)
-        if self._is_decoded and len(getattr(value, "__dict__", ())) > len(fields):
+        if len(getattr(value, "__dict__", ())) > len(fields):
+            if not self._is_decoded:
+                raise NoNamedForm
             self._tag(_NO_CLASS)
         return (self._class_tag(type(value), *found), *found.values())
 

@@ -11,6 +11,7 @@ Invariants:
 import dataclasses
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
 from datetime import UTC, datetime, time, timezone
 from itertools import chain, repeat
 from typing import Any, Final, get_origin
@@ -89,12 +90,13 @@ ANY: Final = Shape()
 ANY.array, ANY.mapping, ANY.scalars = list, dict, frozenset(SCALARS)
 
 
-def shape_of(hint: Any) -> Shape:
-    """Build the ``Shape`` (the expected containers and fields) of a msgspec annotation."""
+def shape_of(hint: Any, origins: Collection[Any] = ()) -> Shape:
+    """Build the ``Shape`` of a msgspec annotation; ``origins`` has the abstract classes in it."""
     known: dict[int, Shape] = {}
     root = _shape(info.type_info(hint), known)
     # msgspec does not tell a Sequence from a list.
     is_abstract = any((get_origin(each) or each) is Sequence for _, each in walk_hint(hint, ""))
+    is_abstract |= Sequence in origins or Collection in origins
     root.is_closed = root is not ANY
     for shape in known.values():
         parts = (shape.item, shape.key, shape.value, *(shape.places or ()))
@@ -103,6 +105,7 @@ def shape_of(hint: Any) -> Shape:
             root.is_closed = False
         shape.is_flat = shape.fields is not None and not any(it.has_fields for it in fields)
         shape.fitting += (tuple,) * (is_abstract and shape.array is list)
+        shape.fitting += (frozenset,) * (AbstractSet in origins and shape.array is set)
         root.has_hook |= any(hasattr(shape.mapping, name) for name in _HOOKS)
         root.has_defaults |= shape.mapping is not dict and len(shape.required) < len(fields)
         root.needs_names |= shape.needs_names
@@ -230,13 +233,22 @@ class Writer:
     Attributes:
         is_exact: the receiver will get values of the same types.
         is_coerced: a value is not of its annotated class, and decoding will convert it.
+        has_more_keys, has_more_attributes: a TypedDict or an instance has more than its fields.
     """
 
-    __slots__ = ("_is_level_2", "_left", "is_coerced", "is_exact")
+    __slots__ = (
+        "_is_level_2",
+        "_left",
+        "has_more_attributes",
+        "has_more_keys",
+        "is_coerced",
+        "is_exact",
+    )
 
     def __init__(self, size_max: int, *, is_level_2: bool = False) -> None:
         self._left, self._is_level_2 = size_max, is_level_2
         self.is_exact, self.is_coerced = True, False
+        self.has_more_keys = self.has_more_attributes = False
 
     def typed(self, value: Any, shape: Shape, depth: int = 0) -> Any:
         """Prepare a value for a receiver that decodes it with the annotation ``shape``."""
@@ -255,6 +267,8 @@ class Writer:
         if isinstance(value, dict):
             if kind is not shape.mapping:
                 self._note_change(value, shape)
+            elif shape.fields is not None and not self._is_level_2:
+                self.has_more_keys |= not value.keys() <= shape.fields.keys()
             return self._map(value, shape, depth)
         if (names := _field_names(kind)) is not None:
             self._note_change(value, shape)
@@ -269,6 +283,8 @@ class Writer:
         found, size_bytes = {}, len(fields)
         if depth > _DEPTH_MAX:
             raise ValueError(_TOO_DEEP)
+        if len(getattr(value, "__dict__", ())) > size_bytes:
+            self.has_more_attributes = not self._is_level_2
         for name, inner in fields.items():
             each = found[name] = getattr(value, name)
             if type(each) in TEXTS:
@@ -312,6 +328,8 @@ class Writer:
     def _leaf(self, value: Any, shape: Shape) -> Any:
         if isinstance(value, Struct):
             raise TypeError("a msgspec.Struct cannot be replicated; use a dataclass")
+        if isinstance(value, (datetime, time)) and not self._is_level_2:
+            self.is_exact &= _is_bare_offset(value.tzinfo)
         if shape is ANY:
             self.is_exact &= type(value) is datetime and value.tzinfo is UTC
         elif isinstance(value, datetime):
@@ -361,6 +379,14 @@ class Writer:
             raise TooLarge
         if depth > _DEPTH_MAX:
             raise ValueError(_TOO_DEEP)
+
+
+def _is_bare_offset(zone: Any) -> bool:
+    """Whether the plain form says all about a zone: it has no name, and whole minutes."""
+    if type(zone) is not timezone:
+        return zone is None
+    offset, *name = zone.__getinitargs__()  # type: ignore[attr-defined]
+    return not (name or offset.seconds % 60 or offset.microseconds)
 
 
 def _field_names(cls: type) -> list[str] | None:

@@ -12,6 +12,7 @@ sender's classes. If the receiver misses one, the cause is then an edit, and no 
 import sys
 from collections import abc
 from contextlib import suppress
+from datetime import datetime, time
 from enum import Enum
 from functools import cached_property
 from itertools import islice
@@ -23,6 +24,7 @@ import msgspec
 from quorate.errors import InvalidClass
 from quorate.objects import codec
 from quorate.objects.declare import DROPS
+from quorate.objects.misread import has_recursive_alias, is_misbound, is_misread, origins_in
 from quorate.objects.named_form import NAMED, NamedReader, NamedWriter
 from quorate.objects.own_files import code_of
 from quorate.objects.plain_form import (
@@ -37,9 +39,11 @@ from quorate.objects.plain_form import (
     unknown_field,
 )
 from quorate.objects.values import EQUAL_HASHES_MAX, Packer, Unfit, check_collisions, plain_packed
+from quorate.objects.values.annotations import refusals
 from quorate.objects.values.conversion import ClassLost
 from quorate.objects.values.format import MISFIT, renamed
 from quorate.objects.values.records import ABSENT, Catalog
+from quorate.objects.values.specs import UNREADABLE
 from quorate.objects.wire import ANSWER_BYTES_MAX
 
 EXACT: Final = b"\xc1"
@@ -72,6 +76,7 @@ class ValueCodec:
         is_plain: msgspec can decode the annotation, so feature level 1 accepts it.
         needs_names: although it can, values go in exact form.
         marks_results: plain results may begin with a length of 32 bits.
+        has_zones: it is plain, and has a type whose time zone the plain form may lose.
         flat_record: the annotated class, if ``pack_flat`` can take its instances; else None.
         keys: decoders for the types of dict keys and set members that are open to hash flooding.
 
@@ -84,15 +89,20 @@ class ValueCodec:
     ) -> None:
         self.is_stub = is_stub
         self.hint, self._where, self.owner, self.is_level_2 = hint, where, owner, is_level_2
-        self.is_plain = not codec.why_unfit(hint, where, may_be_any=True)
-        self.shape = shape_of(hint) if self.is_plain else UNKNOWN
+        self.is_plain = _is_plain(hint)
+        origins = origins_in(hint) if self.is_plain and not is_level_2 else []
+        self.shape = shape_of(hint, origins) if self.is_plain else UNKNOWN
+        self._is_misbound = any(map(is_misbound, origins))
+        self._is_misread = self._is_misbound or any(map(is_misread, origins))
+        self.has_zones = datetime in origins or time in origins
         self.decode = codec.decoder(hint).decode if self.is_plain else self._packer.from_plain
         self.keys = [codec.decoder(it).decode for it in _key_hints(hint)] if self.is_plain else []
         self.needs_names = self.shape.needs_names and not is_level_2
-        is_flat = _is_flat_record(self.shape) and not self.needs_names
+        is_flat = _is_flat_record(self.shape) and not (self.needs_names or self._is_misread)
         self.flat_record = self.shape.mapping if is_flat else None
         self._forms: dict[Any, bytes] = {}
         self._is_direct = self.needs_names and not (self.shape.has_hook or self.shape.has_limits)
+        self._is_direct &= not self._is_misread
         self.marks_results = self.shape.has_fields and not is_level_2
         self._members: dict[bytes, Any] = {}
         self._takes_iterable = (get_origin(hint) or hint) in _ITERABLES
@@ -116,6 +126,10 @@ class ValueCodec:
         except InvalidClass:  # a part of the annotation that only msgspec knows
             return False
 
+    def refusals(self) -> list[str]:
+        """Why new code must not have this annotation, although stored calls can be decoded."""
+        return refusals(self.hint, self._where, lambda: self.catalog)
+
     # ---- sending -------------------------------------------------------------------------------
 
     def pack(
@@ -127,8 +141,11 @@ class ValueCodec:
             if 0 < len(data) <= size_max:
                 return data
         data = b""
-        if self.is_plain:
+        if self.is_plain and not self._is_misbound:
             data, writer = self._encode_plain(value, size_max, is_untyped=self.hint is Any)
+            prefers_exact |= self._is_misread or (is_result and writer.has_more_keys)
+            if data and writer.has_more_attributes and not (prefers_exact or writer.is_coerced):
+                prefers_exact = not self._survives(value, data, size_max)
             if data and (writer.is_coerced or (writer.is_exact and not prefers_exact)):
                 if self.needs_names and value is not None:
                     if self.shape.has_fields and not is_result:
@@ -152,6 +169,13 @@ class ValueCodec:
             with suppress(*codec.UNFIT):
                 return self.plain(self.decode(data), size_max) or data
         return data
+
+    def _survives(self, value: Any, plain: bytes, size_max: int) -> bool:
+        """Whether decoding restores the attributes that are no fields, as a hook may."""
+        try:
+            return self.pack_exact(self.decode(plain), size_max) == self.pack_exact(value, size_max)
+        except (Unfit, *codec.UNFIT):
+            return True  # the exact form is no better
 
     def _by_names(
         self, value: Any, plain: bytes, size_max: int, is_result: bool, is_coerced: bool
@@ -215,6 +239,8 @@ class ValueCodec:
                     return b""
             data = codec.encode(found)
         except (*codec.UNFIT, AttributeError):
+            return b""
+        if len(getattr(value, "__dict__", ())) > len(found) and not self.is_level_2:
             return b""
         return data if len(data) <= size_max else b""
 
@@ -391,6 +417,13 @@ class ValueCodec:
             raise renamed(min(unknown), min(missing), self._where)
         if needed:
             raise Unfit(f"lacks the field {min(needed)}; give it a default", self._where)
+
+
+def _is_plain(hint: Any) -> bool:
+    try:
+        return not (has_recursive_alias(hint) or codec.why_unfit(hint, "", may_be_any=True))
+    except UNREADABLE:  # ``Packer`` says what is wrong, and where
+        return False
 
 
 def _encodes_as(value: Any, data: bytes) -> bool:

@@ -125,27 +125,15 @@ def test_a_renamed_field_is_not_reset():
     assert through(Replaced, saved(Old(total=5)))[0].cents == 0
 
 
-def test_a_nested_field_that_would_be_lost_is_refused():
-    """The reason names it."""
-
-    @dataclass
-    class Wider(Base):
-        @dataclass
-        class Line:
-            item: str = ""
-            count: int = 1
-
-        lines: list[Line] = field(default_factory=list)
-
-    Wider.Line.__qualname__ = "Line"
-    assert "Line.count would be lost" in ActorClass(Old).fit(saved(Wider([Wider.Line("a", 2)])))
-
-
-def test_a_field_is_not_cut_out_of_a_state_that_shares_values():
-    """The references between its parts would point elsewhere afterwards."""
+def test_a_field_is_kept_from_a_state_that_shares_values():
+    """What is shared within the kept field, or among the others, is still shared afterwards."""
     it = rich()
     it.lines *= 2
-    assert "cannot keep" in ActorClass(Old).fit(saved(it))
+    it.coupons["b"] = it.coupons["a"]
+    back, _ = through(New, through(Old, saved(it))[1])
+    assert back == it
+    assert back.lines[0] is back.lines[1]
+    assert back.coupons["a"] is back.coupons["b"]
 
 
 @quorate.upgrades(Old)

@@ -31,7 +31,7 @@ class Link(BaseModel):
     status: http.HTTPStatus = http.HTTPStatus.OK
     next: Optional["Later"] = None
 class Later(BaseModel):
-    word: pydantic.SecretStr | None = None
+    word: Any = None
 class Cents(BaseModel):
     n: Annotated[int, pydantic.AfterValidator(lambda n: 100 * n)]
 @pydantic.dataclasses.dataclass
@@ -102,7 +102,7 @@ def test_a_secret_is_refused_and_json_is_validated(tmp_path: Path) -> None:
     with Deployments(tmp_path).running(project("Stop | Later", MODELS)) as code:
         for role in ROLES[:4]:
             with pytest.raises((Unfit, quorate.UsageError), match=r"word .* as clear text"):
-                code.write(role, code.value("Later(word='x')"))
+                code.write(role, code.value("Later(word=pydantic.SecretStr('x'))"))
         for given, made in [
             ({"street": "Elm"}, "Stop(Street='Elm')"),
             ({"word": None}, "Later(word=None)"),

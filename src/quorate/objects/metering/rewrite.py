@@ -96,6 +96,8 @@ class _PlainCopier:
         return self.other(node)
 
     def other(self, node: Any) -> Any:
+        if isinstance(node, ast.AnnAssign):  # pydantic calls the lambdas in a field's annotation
+            return self.children(node, annotation=self.visit(node.annotation))
         return self.children(node)
 
     def children[N: ast.AST](self, node: N, **given: Any) -> N:

@@ -9,13 +9,16 @@ records         the user's classes; ``syntax`` reads their source
 names           which class a stored name means
 models          the classes of pydantic
 specs           annotations, in the form in which they are checked
+annotations     the parts of an annotation, and those that are refused
 tracker         checks a state against its annotations, then each change incrementally
 changes         what one command has changed, for nodes that do not run it
 plain_encoder   the plain msgpack that ``get`` returns; ``plain_decoder`` reads it for ``set``
 meaning         hashes arguments for idempotency keys
 defaults        completes an instance that lacks attributes
 conversion      migrates a stored state to other code; ``lineage`` decides whether ``upgrade`` runs
+model_check     checks the fields of models after an edit
 unknown_fields  preserves the fields that only another version of an actor's class has
+excerpts        copies such a field out of an encoded state
 """
 
 from quorate.objects.values.format import Unfit

@@ -1,7 +1,7 @@
 """Migrates a state saved by other code to the current classes; never drops data silently."""
 
 from collections import defaultdict, deque
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from enum import Enum, IntEnum
 from typing import Any, Final
@@ -15,6 +15,7 @@ from quorate.objects.values.format import SCALARS, Unfit
 from quorate.objects.values.keys import Keys
 from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.lineage import FieldInfo, is_default, is_same
+from quorate.objects.values.model_check import check_models
 from quorate.objects.values.names import UNKNOWN, StoredName
 from quorate.objects.values.plain_decoder import annotated_atom, new_mapping
 from quorate.objects.values.plain_encoder import class_for_keys, plain_atom
@@ -26,6 +27,9 @@ from quorate.objects.values.writer import Writer
 _BYTES_MAX: Final = 1 << 24
 _ADVICE: Final = "write a class method upgrade"
 _NO_ROOT: Final = Record(object)
+
+Keep = Callable[[Any, str, Record, Any], bool]
+"""Takes a view, a field of it, and the record and instance that lack it; says if it is kept."""
 
 
 class Change(IntEnum):
@@ -64,6 +68,7 @@ class Converter:
         is_call: the value is an argument or a result, which no ``upgrade`` can convert.
         by_annotation: a class that this code lacks means the only one that is annotated.
         keeps_types: the annotations are those of the writer, so coerce nothing.
+        keep: is offered each stored field of a nested instance that would be lost.
 
     Attributes:
         omitted, defaulted: the fields that ``drops_fields`` has omitted, and that had no value.
@@ -81,7 +86,9 @@ class Converter:
         is_call: bool = False,
         by_annotation: bool = False,
         keeps_types: bool = False,
+        keep: Keep | None = None,
     ) -> None:
+        self._keep = keep
         self._by_annotation, self._keeps_types = by_annotation, keeps_types
         self.omitted: set[str] = set()
         self.defaulted: set[str] = set()
@@ -109,7 +116,9 @@ class Converter:
         try:
             if self._is_lenient:
                 return self._view(old, f.RECORD, name, state)
-            return self._instance(old, name, state, self._root, spec, aliases)
+            it = self._instance(old, name, state, self._root, spec, aliases)
+            self._check_models()
+            return it
         except Unfit as error:
             raise error.under(place) from None
         except _Dropped as error:
@@ -118,11 +127,18 @@ class Converter:
     def value(self, old: Any, spec: Spec) -> Any:
         """Convert an argument or a result from other code to the annotation ``spec``."""
         try:
-            return self._convert(old, spec, ABSENT, Change.PERHAPS)
+            it = self._convert(old, spec, ABSENT, Change.PERHAPS)
+            self._check_models()
+            return it
         except _Dropped as error:
             if self._is_level_2:
                 raise
             raise Unfit(f"has {error}, which this code drops; run code that has it") from None
+
+    def _check_models(self) -> None:
+        if not (self._keeps_types or self._drops_fields):
+            made = {id(it): it for it in self._converted.values()}
+            check_models(self._catalog, made.values(), is_call=self._is_call)
 
     def check_unread(self, old: View, read: Collection[str], new: Any) -> None:
         """Raise ``Unfit`` if ``upgrade`` has lost the value of a field that it has not read."""
@@ -406,6 +422,8 @@ class Converter:
         )
         defaults = constant_defaults(record, self._catalog)
         kept: dict[str, Any] = {}
+        # If a field has no value, an unknown one may be its old name.
+        keep = self._keep and (self._keep if state.keys() >= set(_fields_of(record)) else None)
         for field, each in state.items():
             default_hash, kind = old.get(field, (b"", b""))
             if not is_present and not self._can_hold(name, field, record, stored):
@@ -413,8 +431,9 @@ class Converter:
                 error = self._loss(f"the field {record.name}.{field}", field, record, advice)
                 if isinstance(error, Lost) and self._drops_fields:
                     self.omitted.add(f"{record.name}.{field}")
-                elif isinstance(error, Lost) and not is_default(
-                    each, default_hash, self._previous or self._catalog
+                elif isinstance(error, Lost) and not (
+                    is_default(each, default_hash, self._previous or self._catalog)
+                    or (keep and keep(value, field, record, it))
                 ):
                     raise error
                 continue

@@ -11,9 +11,10 @@ from quorate.errors import InvalidClass
 from quorate.objects.declare import version_of
 from quorate.objects.values import format as f
 from quorate.objects.values import models
+from quorate.objects.values.annotations import refusals
 from quorate.objects.values.changes import apply_changes
 from quorate.objects.values.constants import collect, collect_loggers
-from quorate.objects.values.conversion import Converter
+from quorate.objects.values.conversion import Converter, Keep
 from quorate.objects.values.factories import constant_defaults
 from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.lineage import (
@@ -24,6 +25,7 @@ from quorate.objects.values.lineage import (
     field_info_of,
     upgrade_hash,
 )
+from quorate.objects.values.model_check import check_models
 from quorate.objects.values.plain_decoder import PlainDecoder
 from quorate.objects.values.plain_encoder import EXACT, NoPlainForm, PlainEncoder
 from quorate.objects.values.reader import Reader, StampOf, reads_of
@@ -109,8 +111,16 @@ class Layout:
                 )
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
+        for it in list(every.values())[1:] if hides_private else ():
+            it.can_keep = (
+                type(it) is Record and it.kind == f.RECORD and bool(it.cls.__weakrefoffset__)
+            )
         self._is_flat = not self.record.slots and self.record.has_dict
         self._scalars = {k: it.types & SCALARS for k, it in self.record.specs.items()}
+
+    def refusals(self) -> list[str]:
+        """Why new code must not have this state, although stored objects can be loaded."""
+        return refusals(self.cls, self.name, lambda: self.catalog, self.record.fields)
 
     def _described(self, record: Record) -> Any:
         if record.kind == f.MEMBER:
@@ -365,11 +375,17 @@ class Layout:
         *,
         runs_upgrade: bool,
         keeps_types: bool = False,
+        keep: Keep | None = None,
     ) -> tuple[Any, set[str]]:
         """Build an object from ``load_as_views``; also return the fields that had no value."""
         field_info = old_info, self._field_info
         converter = Converter(
-            self.catalog, field_info, orders, is_lenient=runs_upgrade, keeps_types=keeps_types
+            self.catalog,
+            field_info,
+            orders,
+            is_lenient=runs_upgrade,
+            keeps_types=keeps_types,
+            keep=keep,
         )
         it = converter.root(old, self.spec, self.name)
         if runs_upgrade:
@@ -483,6 +499,11 @@ class Packer:
                 raise Unfit(f"has a {record.name}, which its annotation lacks", self._where)
         if is_checked:
             self._check(value)
+            if any(form[0].model for form in reader.forms):
+                try:
+                    check_models(self.catalog, reader.numbered, is_call=True)
+                except Unfit as error:
+                    raise error.under(self._where) from None
         return value
 
     def _is_edited(self, record: Record, names: tuple[str, ...], reader: Reader) -> bool:

@@ -6,7 +6,7 @@ Loading runs no validator.
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, ForwardRef
 
 from quorate.objects.declare import DROPS
 from quorate.objects.values.format import Unfit
@@ -15,6 +15,7 @@ GIVEN: Final = "__pydantic_fields_set__"
 EXTRA: Final = "__pydantic_extra__"
 PRIVATE: Final = "__pydantic_private__"
 _UNDEFINED: Final = "PydanticUndefinedType"
+_TRANSFORMERS: Final = ("AfterValidator", "PlainValidator", "WrapValidator", "SkipValidation")
 SLOTS: Final = (EXTRA, GIVEN, PRIVATE)
 
 
@@ -36,6 +37,27 @@ def is_url(cls: Any) -> bool:
 def is_secret(cls: Any) -> bool:
     """Whether a class is like ``SecretStr``."""
     return _has_base(cls, "_SecretBase", "_SecretField")
+
+
+def is_marker(cls: Any) -> bool:
+    """Whether a class is like ``EmailStr``, which only says how to validate an ordinary value."""
+    is_bare = cls.__bases__ == (object,) and "__init__" not in vars(cls)
+    is_schema = hasattr(cls, "__get_pydantic_core_schema__") and cls.__name__ != "ImportString"
+    return bool(is_bare and is_schema)
+
+
+def is_complete(cls: Any) -> bool:
+    """Whether all names in the annotations of a model are defined."""
+    return not any(isinstance(it, ForwardRef) for it in hints_of(cls).values())
+
+
+def is_transformed(cls: Any, name: str) -> bool:
+    """Whether the last word on a field's value is a validator of the user's, or nobody's."""
+    marks = {type(it).__name__ for it in cls.model_fields[name].metadata}
+    methods = [it.info for it in cls.__pydantic_decorators__.field_validators.values()]
+    return not marks.isdisjoint(_TRANSFORMERS) or any(
+        it.mode != "before" and not {name, "*"}.isdisjoint(it.fields) for it in methods
+    )
 
 
 def is_parsed_zone(zone: Any) -> bool:

@@ -17,7 +17,7 @@ from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit
 from quorate.objects.values.keys import check_collisions, is_by_identity
 from quorate.objects.values.leaves import LEAF_BY_TAG, LEAVES
 from quorate.objects.values.names import StoredName
-from quorate.objects.values.records import ABSENT, Catalog, Record, member_form, member_names
+from quorate.objects.values.records import ABSENT, KEPT, Catalog, Record, member_form, member_names
 
 _MAPPINGS: Final[dict[int, Callable[[], Any]]] = {
     f.DICT: dict,
@@ -309,7 +309,14 @@ class Reader:
         if kind == f.RECORD:
             self.numbered.append(it)
         state = zip(names, self._all(values, depth), strict=True)
-        vars(it).update(state) if self._as_views else record.fill(it, state)
+        if self._as_views:
+            vars(it).update(state)
+        elif record.can_keep and KEPT in names:
+            found = dict(state)
+            record.keep(it, found.pop(KEPT))
+            record.fill(it, found.items())
+        else:
+            record.fill(it, state)
         return it
 
     def _items(self, tag: int, rest: list[Any], depth: int) -> Any:
@@ -401,7 +408,7 @@ class Reader:
         if tag == f.TUPLE:
             return list(zip(*columns, strict=True))
         kind, record, names = self._forms[tag - f.FIRST_FORM]
-        if kind != f.RECORD or self._as_views:
+        if kind != f.RECORD or self._as_views or KEPT in names:
             return None
         made = list(map(object.__new__, repeat(record.cls, len(trees))))
         for name, column in zip(names, columns, strict=True):

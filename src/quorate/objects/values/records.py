@@ -2,6 +2,7 @@
 
 import dataclasses
 import sys
+import weakref
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from enum import Enum, Flag
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 ABSENT: Final = object()
 UNKNOWN_LOGGER: Final = "has a logger that neither the object's own files nor a new object has"
+KEPT: Final = "__quorate_kept__"
+"""In an actor's state, the attribute with the fields of an instance that its class lacks."""
 _ALIAS: Final = "__orig_class__"  # what ``Key[int](...)`` leaves behind; it is not state
 
 
@@ -78,6 +81,8 @@ class Record:
         defaults: by field, a function that returns the default.
         implied: defaults that ``state`` adds, as an instance may leave them to its class.
         specs: the annotation of each field; other attributes may hold anything.
+        kept: by ``id``, the ``KEPT`` of instances, which their own code must not see.
+        can_keep: it is nested in an actor's state, and its instances allow weak references.
         is_value: frozen, and compared by all fields: equal instances have equal contents.
     """
 
@@ -95,6 +100,8 @@ class Record:
         }
         self.specs: dict[str, Spec] = {}
         self.implied: dict[str, Any] = {}
+        self.kept: dict[int, Any] = {}
+        self.can_keep = False
         self._set_in: dict[str, frozenset[str]] = {}
         self.is_plain = self.kind == RECORD and not is_declared(cls)
         self.has_dict = bool(cls.__dictoffset__)
@@ -159,6 +166,8 @@ class Record:
                     found[name] = slot.__get__(it)
                 except AttributeError:
                     continue
+        if self.kept and id(it) in self.kept:
+            found = found | {KEPT: self.kept[id(it)]}
         if self.is_plain or tuple(found) == self.fields:
             return found
         found = self.implied | found
@@ -175,7 +184,7 @@ class Record:
             if name not in names and (name in self.slots or not hasattr(self.cls, name)):
                 raise Unfit("has no value", f".{name}")
         for name in () if self.is_plain or "*" in self.attributes else names:
-            if name not in self.attributes:
+            if name not in self.attributes and not (name == KEPT and self.can_keep):
                 raise Unfit("is not a field; declare it in the class", f".{name}")
 
     def fill(self, it: Any, state: Iterable[tuple[str, Any]]) -> None:
@@ -188,6 +197,11 @@ class Record:
                 self.slots[name].__set__(it, value)
             else:
                 object.__getattribute__(it, "__dict__")[name] = value
+
+    def keep(self, it: Any, fields: Any) -> None:
+        """Give an instance its ``KEPT``, for as long as it lives."""
+        self.kept[id(it)] = fields
+        weakref.finalize(it, self.kept.pop, id(it), None).atexit = False
 
     def fill_column(self, instances: Sequence[Any], name: str, values: Sequence[Any]) -> None:
         """Set one attribute of many instances."""
@@ -240,6 +254,8 @@ def member_names(member: Any) -> tuple[str, ...]:
 
 def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...], list[Any]]:
     """Transpose instances to attribute names and a column each; empty unless they are uniform."""
+    if record.kept:
+        return (), []
     names = tuple(record.state(next(iter(values))))
     try:
         if not record.has_dict:

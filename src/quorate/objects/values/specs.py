@@ -19,6 +19,7 @@ from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
 from logging import Logger, RootLogger
+from pathlib import PurePath
 from typing import Annotated, Any, Final, Literal, TypeVar, get_args, get_origin, get_type_hints
 from zoneinfo import ZoneInfo
 
@@ -80,6 +81,9 @@ _LIMITS: Final = (
     "tz",
 )
 _NESTING_MAX: Final = 100
+
+UNREADABLE: Final = (NameError, AttributeError, SyntaxError, TypeError, ValueError, RecursionError)
+"""What evaluating a faulty annotation raises."""
 
 
 class Spec:
@@ -180,7 +184,7 @@ def _members(hint: Any, limits: tuple[Any, ...] = (), level: int = 0) -> Iterato
         inner = args
     elif type(origin or hint).__name__ == "TypeAliasType":
         alias = origin or hint
-        inner = [_bound(alias.__value__, dict(zip(alias.__type_params__, args, strict=False)))]
+        inner = [bound(alias.__value__, dict(zip(alias.__type_params__, args, strict=False)))]
     elif isinstance(hint, TypeVar):
         inner = hint.__constraints__ or [hint.__bound__ or Any]
     elif isinstance(hint, typing.NewType):
@@ -194,7 +198,7 @@ def _members(hint: Any, limits: tuple[Any, ...] = (), level: int = 0) -> Iterato
         yield from _members(each, limits, level + 1)
 
 
-def _bound(hint: Any, arguments: dict[Any, Any]) -> Any:
+def bound(hint: Any, arguments: dict[Any, Any]) -> Any:
     """An annotation with type variables replaced."""
     if isinstance(hint, TypeVar):
         return arguments.get(hint, hint)
@@ -203,7 +207,7 @@ def _bound(hint: Any, arguments: dict[Any, Any]) -> Any:
     return hint
 
 
-def _hints(hint: Any, names: Sequence[str] | None = None) -> dict[str, Any]:
+def hints_of(hint: Any, names: Sequence[str] | None = None) -> dict[str, Any]:
     """The annotations of a class, which may have type arguments."""
     cls = get_origin(hint) or hint
     arguments = dict(zip(getattr(cls, "__parameters__", ()), get_args(hint), strict=False))
@@ -211,12 +215,12 @@ def _hints(hint: Any, names: Sequence[str] | None = None) -> dict[str, Any]:
         for parent in vars(base).get("__orig_bases__", ()):
             parameters = getattr(get_origin(parent), "__parameters__", ())
             for parameter, each in zip(parameters, get_args(parent), strict=False):
-                arguments.setdefault(parameter, _bound(each, arguments))
+                arguments.setdefault(parameter, bound(each, arguments))
     if names and any(name not in names for name in _private_fields(cls)):
         found = _hints_without_private(cls)
     else:
         found = get_type_hints(cls, include_extras=True) if names is None or names else {}
-    return {it: _bound(found.get(it, Any), arguments) for it in (found if names is None else names)}
+    return {it: bound(found.get(it, Any), arguments) for it in (found if names is None else names)}
 
 
 def _private_fields(cls: type) -> list[str]:
@@ -274,11 +278,10 @@ class Builder:
         """
         try:
             spec = self._spec([hint], where)
-        except NameError as error:
-            advice = "import or define it in the module"
-            raise InvalidClass(f"{where}: in an annotation, {error}; {advice}") from None
+        except UNREADABLE as error:
+            raise unreadable(where, error) from None
         self.annotated = set() if self._allows_any else set(self._catalog.by_class)
-        own = self._catalog.own_classes()
+        own = [it for it in self._catalog.own_classes() if not _is_anything(it)]  # not a Protocol
         least = _version_in(suffix_of)
         own.sort(key=lambda it: (_version_in(it.__name__) < least, _version_in(it.__name__)))
         while more := [it for it in own if it not in self._catalog.by_class and self._may_fit(it)]:
@@ -286,7 +289,7 @@ class Builder:
                 made = len(self._made)
                 try:
                     self._spec([cls], cls.__name__)
-                except InvalidClass, NameError, TypeError:  # no annotation asks for this class
+                except (InvalidClass, *UNREADABLE):  # no annotation asks for this class
                     del self._made[made:]
                     self._catalog.add(cls)
                     self._level, self._allows_any = 0, True
@@ -315,7 +318,7 @@ class Builder:
         made = len(self._made)
         try:
             return self._spec([hint], "")
-        except InvalidClass, NameError, TypeError:
+        except (InvalidClass, *UNREADABLE):
             del self._made[made:]
             self._level = 0
             return ANY
@@ -345,7 +348,9 @@ class Builder:
             return ANY
         self._level += 1
         if self._level > _NESTING_MAX:
-            raise InvalidClass(f"{where.partition('.')[0]}: an annotation is nested without end")
+            place = where.partition("[")[0] if "[" in where else where.partition(".")[0]
+            advice = "let it refer to itself only with the same type arguments"
+            raise InvalidClass(f"{place}: an annotation is nested without end; {advice}")
         spec = Spec()
         self._made.append((members, spec))
         collections: list[tuple[Any, Sequence[Any], int | None]] = []
@@ -365,9 +370,9 @@ class Builder:
             elif origin in MAPPINGS or origin in _ABSTRACT_MAPPINGS:
                 key, value = (*args, float) if origin is Counter and args else (args or (Any, Any))
                 mappings.append((origin if origin in MAPPINGS else dict, key, value))
-            elif isinstance(origin, type) and hasattr(origin, "__required_keys__"):
+            elif is_table(origin):
                 spec.mapping = spec.mapping or dict
-                tables.append((fields := _hints(hint), _required(hint, fields)))
+                tables.append((fields := hints_of(hint), _required(hint, fields)))
             else:
                 record, fields = self._record(spec, hint, where)
                 needed = [name for name in fields if name not in record.defaults]
@@ -412,15 +417,13 @@ class Builder:
         if kind is None or not (
             kind != RECORD or is_known or is_declared(cls) or self._catalog.is_own(cls)
         ):
-            shown = getattr(cls, "__name__", None) or str(cls)
-            advice = "use dict, list, set, dataclasses, and classes from the same files"
-            raise InvalidClass(f"{where}: {shown} cannot be encoded; {advice}")
+            raise InvalidClass(f"{where}: {advice_for(cls)}")
         record = self._catalog.add(cls, UrlRecord if is_url else Record)
         self._allows_any |= record.is_plain
         if kind == MEMBER:
             with contextlib.suppress(TypeError):
                 spec.tests.append(msgspec.msgpack.Decoder(cls).decode)
-        hints = {"url": str} if is_url else _hints(hint, record.fields)
+        hints = {"url": str} if is_url else hints_of(hint, record.fields)
         is_repeated = cls in spec.records  # with other type arguments
         spec.records[cls] = record.specs if hint is cls or is_repeated else {}
         if hint is not cls:
@@ -454,15 +457,50 @@ class Builder:
             order = [dict, OrderedDict, defaultdict, Counter]
             spec.mapping = min((kind for kind, _, _ in found), key=order.index)
             more = [hint for fields, _ in tables for hint in fields.values()]
-            is_table = len(tables) > len(spec.records)
-            spec.keys = self._spec([key for _, key, _ in found] + [str] * is_table, f"{where}[]")
-            spec.values = self._spec([it for _, _, it in found] + more * is_table, f"{where}[]")
+            has_table = len(tables) > len(spec.records)
+            spec.keys = self._spec([key for _, key, _ in found] + [str] * has_table, f"{where}[]")
+            spec.values = self._spec([it for _, _, it in found] + more * has_table, f"{where}[]")
         elif tables:
             spec.keys, spec.values = self._spec([str], where), ANY
             spec.required = frozenset(set.intersection(*(needed for _, needed in tables)))
             for name in dict.fromkeys(name for fields, _ in tables for name in fields):
                 hints = [fields[name] for fields, _ in tables if name in fields]
                 spec.named[name] = self._spec(hints, f"{where}.{name}")
+
+
+def is_table(cls: Any) -> bool:
+    """Whether a class is a TypedDict, also one of ``typing_extensions``."""
+    return isinstance(cls, type) and hasattr(cls, "__required_keys__")
+
+
+def is_built_in(cls: Any) -> bool:
+    """Whether an annotation can name a class without a record in the catalog."""
+    tables = (_ACCEPTED, COLLECTIONS, MAPPINGS, _ABSTRACT_COLLECTIONS, _ABSTRACT_MAPPINGS)
+    is_form = cls in (types.UnionType, Annotated)
+    return is_form or any(cls in each for each in tables) or _is_anything(cls)
+
+
+def advice_for(cls: Any) -> str:
+    """Say that a class or a special form cannot be encoded, and what to use instead."""
+    advice = "use dict, list, set, dataclasses, and classes from the same files"
+    if models.is_secret(cls):
+        advice = "it would be stored as clear text; if that is meant, use a str"
+    elif isinstance(cls, type) and issubclass(cls, PurePath):
+        advice = "use PurePosixPath, which means the same on every machine"
+    elif type(cls).__name__ == "sentinel":
+        advice = "use None, or a member of an enum"
+    elif cls is Final:
+        advice = "give its type, as in Final[int]"
+    return f"{getattr(cls, '__name__', None) or cls} cannot be encoded; {advice}"
+
+
+def unreadable(where: str, error: Exception) -> InvalidClass:
+    """The error for an annotation that cannot be evaluated, or is no type."""
+    if isinstance(error, InvalidClass):
+        return error
+    is_missing = isinstance(error, NameError)
+    advice = "import or define it in the module" if is_missing else "write a valid type"
+    return InvalidClass(f"{where}: in an annotation, {error}; {advice}")
 
 
 def _is_anything(hint: Any) -> bool:

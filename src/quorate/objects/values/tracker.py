@@ -92,6 +92,10 @@ class Tracker:
             self._owed_bytes = 2 * writer.tagged * (len(self._forms) > f.NARROW_FORMS)
         self._check_all(deque([([self._root], spec, 1, place)]))
 
+    def check(self, values: Collection[Any], spec: Spec, place: str) -> None:
+        """Check values that are no state against ``spec``. Raises Unfit."""
+        self._check_all(deque([(values, spec, 1, place)]))
+
     # ---- changes -------------------------------------------------------------------------------
 
     def growth(self, touched: Iterable[tuple[Any, Any]]) -> int:
