@@ -1,9 +1,12 @@
-"""Holds, when a connection is reset while the client cannot run."""
+"""Holds, when a connection ends while the client cannot run."""
 
+import gc
 import sys
+import warnings
 
 import pytest
 
+import quorate
 from support.behaviour import behaviour
 from support.resets import reset_and_freeze
 
@@ -21,3 +24,17 @@ async def test_a_hold_outlasts_a_reset(site, ann):
     reset_and_freeze(ann, 800)
     assert await ann.exists(hold.path)
     assert hold.is_sure
+
+
+def test_a_hold_ends_with_its_event_loop(quorate_server):
+    """A real uvloop closes its sockets in order as it ends, so the node soon frees the lock."""
+
+    async def acquire():
+        client = await quorate.connect(quorate_server.hosts).open()
+        return client, await client.lock("/l").acquire()
+
+    with warnings.catch_warnings(action="ignore", category=ResourceWarning):
+        client, hold = pytest.importorskip("uvloop").run(acquire())
+        assert not hold.is_sure
+        del client, hold
+        gc.collect()

@@ -104,8 +104,8 @@ SCRIPTS = {
     # jobs
     "claims-without-the-guard": _during_a_claim("depose"),
     "overwrites-a-newer-record": (
-        f"{_JOBS}1 0s job every=1s; 2 0.9s job every=100ms work=90ms; "
-        "1 1.5s lag for=3s by=100ms; 1 3.01s depose"
+        f"{_JOBS}duration 7s; 1 0s job every=1s work=900ms; 1 1.2s cut for=2s; "
+        "1 3s lag for=4s by=150ms; 2 5.1s job every=100ms work=90ms"
     ),
     "runs-although-its-hold-is-over": _during_a_claim("pause for=1.2s"),
     "runs-after-closing": _during_a_claim("leave for=1s"),
@@ -220,7 +220,7 @@ SCRIPTS = {
     ),
     # caches and merging values
     "writes-past-caches-without-the-guard": (
-        "workload caches; duration 4s; 1 0.5s set; 1 1s set wait=200ms late=1s; 2 1.5s get; "
+        "workload caches; duration 4s; 1 0.5s set; 1 1s set wait=2s late=200ms; 2 1.5s get; "
         "2 2.5s get"
     ),
     "drops-updates-in-silence": (

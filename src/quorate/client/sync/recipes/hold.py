@@ -41,8 +41,10 @@ class Hold:
     @property
     def sure_for_ms(self) -> int:
         """How long the hold would last if the service stopped answering now."""
-        is_inherited = self.engine.is_forked or self.contender.core not in self.engine.cores
-        return 0 if is_inherited else self.contender.sure_for_ms(self.engine.now_ms())
+        # uvloop closes its sockets in order when it ends, which starts the hang-up timer.
+        engine = self.engine
+        is_over = engine.is_forked or not engine.is_open or self.contender.core not in engine.cores
+        return 0 if is_over else self.contender.sure_for_ms(engine.now_ms())
 
     @property
     def lost(self) -> str:

@@ -18,6 +18,7 @@ from quorate.lab.simulation.world import World
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import Actor, delayed_until, folder_of, partition_of
 from quorate.protocol.actor_records import Letter, Record, State
+from quorate.tree.broken_holds import is_broken
 from quorate.tree.tree import Tree
 
 ACCOUNTS: Final = ("ann", "ben", "cat", "dee", "eli", "fay")
@@ -240,7 +241,9 @@ class ActorChecker:
             if _owns(tree, path):
                 known, children = self._holds[number], _children(tree, path)
                 self._holds[number] = {
-                    it: known.get(it) or tree.znodes[it].czxid for it in children
+                    it: known.get(it) or tree.znodes[it].czxid
+                    for it in children
+                    if not is_broken(tree.znodes[it])
                 }
         for key, path in self._paths.items():
             znode = tree.znodes.get(path)

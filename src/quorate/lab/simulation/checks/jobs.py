@@ -17,6 +17,7 @@ from quorate.lab.simulation.properties import safety
 from quorate.lab.simulation.world import World
 from quorate.protocol import job_record
 from quorate.protocol.job_record import FAILED, OK, RUNNING, SCHEDULE, JobRecord, Occurrence
+from quorate.tree.broken_holds import is_broken
 from quorate.tree.tree import Tree
 
 EARLY_MAX_MS: Final = 120_000
@@ -47,7 +48,7 @@ class JobChecker:
         periods_ms: of each schedule, by its text.
         contenders: every contender so far, with its process and job.
         deposed: the znodes that an operator was told to delete.
-        fences: of the contenders' znodes that exist.
+        fences: of the contenders' znodes that nobody has deleted.
         are_dates_right: no node's clock is set wrong in this run.
         are_clocks_equal: nor has a client's been so far.
     """
@@ -77,7 +78,8 @@ class JobChecker:
         self._zxid, self._sessions = tree.zxid, set(tree.sessions)
         parent, own = tree.znodes.get(self._path), self._path + b"/" + job_record.NAME.encode()
         children = sorted(parent.children or ()) if parent else []
-        before, self.fences = self.fences, [tree.znodes[c].czxid for c in children if c != own]
+        znodes = [tree.znodes[child] for child in children if child != own]
+        before, self.fences = self.fences, [each.czxid for each in znodes if not is_broken(each)]
         data = tree.znodes[own].data if own in tree.znodes else None
         if data != self._data:
             self._data = data

@@ -26,6 +26,7 @@ from quorate.lab.simulation.workloads.small_recipes import VERBS, SmallRecipes
 from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
+from quorate.tree.broken_holds import is_broken
 from quorate.tree.tree import Tree
 
 PATH: Final = "/cached"
@@ -56,12 +57,13 @@ class _Plan(StepPlan):
         self._make_some_resets_one_sided()
 
     def _unnoticed_deposal(self, at_us: int, client: int) -> None:
-        """Delete the hold of a cache that hears nothing, and then write."""
+        """Delete the hold of a cache that hears nothing, and write; later that of the writer."""
         other = self._client()
         self._add(at_us, client, "get")
         self._add(at_us + 100 * MS, client, "deafen for=500ms")
         self._add(at_us + 100 * MS, other, "depose")
         self._add(at_us + 150 * MS, other, "set")
+        self._add(at_us + SECOND, other, "set wait=1s late=100ms")
 
     def _get(self, at_us: int, client: int) -> None:
         self._add(at_us, client, "reopen" if self._rng.chance(0.03) else "get")
@@ -103,6 +105,8 @@ class CachesWorkload(ProgramWorkload):
         self._cache_cores: dict[ClientProcess, CacheCore] = {}
         self._writers: dict[Writer, ClientProcess] = {}
         self._calls: dict[object, tuple[ClientProcess, ParsedStep]] = {}  # by task
+        self._last_writers: dict[object, Writer] = {}  # by task
+        self._broken: dict[Writer, int] = {}  # the zxid at which its znode was deleted
         self._states = [0]  # each mzxid that the znode has had; 0 while it was missing
         self._lost: list[int] = []  # the last state of each lost cluster
         self._zxid = 0
@@ -120,6 +124,9 @@ class CachesWorkload(ProgramWorkload):
         """Note a change of the znode."""
         if tree.zxid > self._zxid:
             self._zxid, znode = tree.zxid, tree.znodes.get(PATH.encode())
+            for writer in self._last_writers.values():
+                if (own := tree.znodes.get(writer.wire_path)) is not None and is_broken(own):
+                    self._broken.setdefault(writer, own.mzxid)
             if (state := 0 if znode is None else znode.mzxid) != self._states[-1]:
                 self._states.append(state)
                 self._lost.clear()
@@ -152,21 +159,24 @@ class CachesWorkload(ProgramWorkload):
                 await self._depose_readers(process)
             elif step.verb in ("set", "delete"):
                 write = partial(cache.set, b"") if step.verb == "set" else cache.delete
-                await write(
+                stat = await write(
                     timeout_ms=step.options["wait"] / MS if "wait" in step.options else None
                 )
+                if stat is not None:
+                    self.deposed_writers_are_refused(process, self._last_writers[task], stat.mzxid)
                 self._counts["writes"] += 1
                 self._report_event(process.name, f"{step.verb} {PATH}: done")
             else:
                 await self._recipes.perform(process, step)
         del self._calls[task]
+        self._last_writers.pop(task, None)
 
     def _observe(self, process: ClientProcess, core: Participant) -> None:
         if isinstance(core, CacheCore):
             self._cache_cores[process] = core
             core.observers.append(partial(self._serves, process, core))
         elif isinstance(core, Writer):
-            self._writers[core] = process
+            self._writers[core], self._last_writers[asyncio.current_task()] = process, core
             options = self._calls[asyncio.current_task()][1].options
             if "late" in options:
                 core.observers.append(partial(self._hold_up, process, core, options))
@@ -207,6 +217,14 @@ class CachesWorkload(ProgramWorkload):
         """A cache gives the znode, or its absence, as it was at some moment during the call."""
         seen, allowed = 0 if znode is None else znode.stat.mzxid, self._states[oldest:] + self._lost
         return None if seen in allowed else f"{process.name} gets mzxid {seen}, not in {allowed}"
+
+    @safety("Chubby §2.7")
+    def deposed_writers_are_refused(
+        self, process: ClientProcess, writer: Writer, zxid: int
+    ) -> str | None:
+        """A write through a cache takes effect only until the znode of its hold is deleted."""
+        is_late = zxid > self._broken.get(writer, zxid)
+        return f"{process.name} has written after {writer.path} was deleted" if is_late else None
 
     # ---- the end -------------------------------------------------------------------------------
 

@@ -20,6 +20,7 @@ LOCK: Final = "/lock"
 ELECTION: Final = "/election"
 SEMAPHORE: Final = "/semaphore"
 GUARDED: Final = "/guarded"
+BUSY: Final = "/busy"
 BARRIER: Final = "/barrier"
 
 
@@ -66,6 +67,8 @@ class LockPlan(StepPlan):
                 self._hold_in_the_gap(action.at_us, f"/gap-{number}")
         self._steps = [self._widened(step) for step in self._steps]
         self._make_some_resets_one_sided()
+        for at_us in self._times(10 * SECOND):
+            self._deposal_at_work(at_us)
 
     def _hold_in_the_gap(self, at_us: int, path: str) -> None:
         """Take a lock that the next cluster has never heard of, and have the others ask for it."""
@@ -187,6 +190,12 @@ class LockPlan(StepPlan):
         self._add(at_us, client, f"lock {GUARDED} hold=1s guarded")
         self._add(at_us + 100 * MS, client, "deafen for=700ms")
         self._add(at_us + 100 * MS, self._client(), f"delete {GUARDED}")
+
+    def _deposal_at_work(self, at_us: int) -> None:
+        """Delete the znode of a holder whose work takes time to stop, while another one waits."""
+        self._add(at_us, self._client(), f"lock {BUSY} hold=1s stop={self._span(1_000)}")
+        self._add(at_us + 100 * MS, self._client(), f"lock {BUSY} hold=50ms")
+        self._add(at_us + 200 * MS, self._client(), f"delete {BUSY}")
 
     def _intrusion(self, at_us: int, client: int) -> None:
         """Delete a contender's znode, or create one that only looks like a contender's."""
