@@ -89,6 +89,7 @@ T = TypeVar("T")
 S = TypeVar("S", bound=Shared)
 
 _WRITE: Final = requests.Kind.WRITE
+_guard: Final = GUARD.get
 
 
 class Client:
@@ -1079,7 +1080,7 @@ class Client:
     def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> Awaitable[T]:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
-        if request.kind is _WRITE and GUARD.get() is not None:
+        if _guard() is not None and request.kind is _WRITE:
             return write(self._engine, request)
         return self._engine.call(request)
 
@@ -1098,7 +1099,7 @@ class Client:
     ) -> list[T | QuorateError]:
         for request in asked:
             request.due_ms = due_ms
-        if asked and asked[0].kind is _WRITE and GUARD.get() is not None:
+        if asked and asked[0].kind is _WRITE and _guard() is not None:
             return await write_all(self._engine, asked)
         return await self._engine.call_all(asked)
 

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.client.core.guard import Block, Guard, refusal_of
+from quorate.client.core.lease import LEASE_ENDED
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Stage
 
@@ -68,7 +69,7 @@ class EnteredBlock(Block):
         is_sure = holder.is_sure(self.engine.now_ms())
         if is_sure or holder.stage is not Stage.HOLDING or self.verdict is not None:
             return self.lost
-        return holder.core.lease.why_ended
+        return LEASE_ENDED
 
 
 class ContextGuard(Guard):

@@ -92,6 +92,16 @@ def test_every_kind_of_write_works_under_a_hold_and_is_refused_after_its_loss(gr
 
 
 @in_virtual_time()
+async def test_a_write_just_after_a_pause_is_refused_before_the_client_has_noticed(cluster, ann):
+    """The event loop has had no turn since the lease ran out."""
+    with pytest.raises(quorate.HoldLostMeanwhile):
+        async with ann.lock("/l"):
+            cluster.block(30)
+            with pytest.raises(quorate.HoldLostBefore, match="did not confirm"):
+                await ann.create("/late")
+
+
+@in_virtual_time()
 async def test_outside_lifts_the_guard_of_one_hold_only(cluster, ann):
     """Nested blocks guard by all their holds."""
     await prepare(ann)

@@ -45,9 +45,8 @@ class Block:
             return self.verdict
         holder = self.holder
         # A block that has left threads running keeps its znode for them.
-        if holder.lost or holder.stage is Stage.HOLDING or holder.is_at_work or holder.wants_out:
-            return holder.lost
-        return holder.lost or "the session has expired"
+        is_kept = holder.stage is Stage.HOLDING or holder.is_at_work or holder.wants_out
+        return holder.lost or ("" if is_kept else "the session has expired")
 
 
 class Guard:
