@@ -305,6 +305,7 @@ class Traffic:
         if self._put_off is not None:
             capacity, stop = self._hold_back(self._put_off, capacity, now_ms)
         body_bytes_max = self.request_bytes_max - wire.HEADS_BYTES_MAX
+        hooks, numbering = self.hooks, self.numbering
         while queue and capacity > 0:
             request = queue[0]
             if request is stop:
@@ -317,21 +318,21 @@ class Traffic:
                 if not request.sendings:
                     request.sent_ms = now_ms
                 if request.kind is _WRITE:
-                    if not self.numbering.has_capacity(request):
+                    if not numbering.has_capacity(request):
                         return
                     if self._may_rest is not None:
                         self._has_waited = True
                         return
-                    if request.callee is not None and self.numbering.known is False:
+                    if request.callee is not None and numbering.known is False:
                         self._may_rest = request
                         if self._has_waited:
                             self._renew_deadlines(now_ms)
                     if request.is_ephemeral and request.origin is _CALLER:
                         self.has_ephemerals = True
-                    if self.hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
-                        self.hooks.before_ephemeral()
-                elif self.hooks is not None:
-                    self.hooks.before_read(request)
+                    if hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
+                        hooks.before_ephemeral()
+                elif hooks is not None:
+                    hooks.before_read(request)
                 self.send(request)
                 capacity -= 1
             queue.popleft()
