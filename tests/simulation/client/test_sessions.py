@@ -108,21 +108,25 @@ async def test_unknown_credentials_are_refused_at_once(client):
 
 
 @in_virtual_time(nodes=3)
-async def test_a_cache_serves_no_copy_after_a_reset_that_its_loop_has_missed(cluster, ann, bob):
-    """The node has ended its session, and a writer no longer waits for it."""
+async def test_a_writer_waits_for_a_cache_whose_connection_was_reset(cluster, ann, bob):
+    """The cache may serve its copy while it cannot reconnect, since its session lives on."""
     await bob.create("/c", b"old")
     cache = ann.cache("/c")
     await cache.get()
     copy = cache._caching.core.copy
     assert copy.is_valid(ann._engine.now_ms())
-    cluster.disconnect(ann)
-    cluster.block(0.46)
+    with cluster.cut(ann):
+        cluster.disconnect(ann)
+        write = asyncio.create_task(bob.cache("/c").set(b"new"))
+        await asyncio.sleep(2)
+        assert (copy.is_valid(ann._engine.now_ms()), write.done()) == (True, False)
+    await write
     assert not copy.is_valid(ann._engine.now_ms())
 
 
 @in_virtual_time(nodes=3)
-async def test_a_reset_costs_no_hold_if_the_client_reconnects_at_once(cluster, ann):
-    """An idle holder looks at its socket often enough."""
+async def test_resets_cost_no_hold(cluster, ann):
+    """The client resumes its session each time."""
     hold = await ann.lock("/l").acquire()
     for _ in range(5):
         await asyncio.sleep(1.33)
