@@ -13,9 +13,8 @@ client = quorate.connect_sync()
 log = logging.getLogger("invoices")
 
 
-def remember(hold, started, ended):
-    with client.transaction(under=hold) as change:
-        change.set(PATH, json.dumps([str(started), str(ended)]).encode())
+def remember(started, ended):
+    client.set(PATH, json.dumps([str(started), str(ended)]).encode())
 
 
 def send_invoices():
@@ -30,9 +29,9 @@ def send_invoices():
             return  # another scheduler was quicker
         if ended < previous:
             log.warning("no run was completed between %s and %s", ended, due)
-        remember(hold, due, ended)
+        remember(due, ended)
         billing.send_invoices(due)
-        remember(hold, due, due)
+        remember(due, due)
 
 
 scheduler = BlockingScheduler(timezone=UTC)

@@ -199,7 +199,7 @@ class HoldLost(QuorateError):
 
 
 class HoldLostBefore(HoldLost, DidNotHappen):
-    """A transaction was refused because the hold given as ``under`` was over. Nothing changed."""
+    """A write was refused because a hold that guards it was over. Nothing changed."""
 
 
 class HoldLostMeanwhile(HoldLost, OutcomeUnknown):

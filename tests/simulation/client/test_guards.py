@@ -8,6 +8,8 @@ import pytest
 
 import quorate
 from quorate.client.core.groups.dispatch import Dispatch
+from quorate.client.core.traffic import Traffic
+from quorate.client.recipes import guarded, objects
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue
 from quorate.tree.groups import commit
@@ -29,6 +31,18 @@ WRITES = {
     "setting": lambda client: client.follow("/d/x", int).set(1),
     "command": lambda client: client.object("/d/new", Queue).put(b"a"),
 }
+
+
+def leaves_a_blocked_command_waiting(patches):
+    patches.put(objects, "withdraw", lambda *_: iter(()))
+
+
+def checks_no_other_clients_hold(patches):
+    patches.put(guarded, "_to_check", lambda *_: [])
+
+
+def sends_a_queued_write_of_a_lost_hold(patches):
+    patches.put(Traffic, "_is_refused", lambda *_: False)
 
 
 async def set_in_transaction(transaction):
@@ -64,6 +78,7 @@ async def left_behind(cluster, client, write):
 
 
 @pytest.mark.parametrize("groups", [1, 2])
+@catches("guards-no-block")
 def test_every_kind_of_write_works_under_a_hold_and_is_refused_after_its_loss(groups):
     """That is so for a task that the block has left behind, and in the client's next session."""
 
@@ -89,6 +104,22 @@ def test_every_kind_of_write_works_under_a_hold_and_is_refused_after_its_loss(gr
             before = await seen_by(bob)
 
     scenario()
+
+
+@catches(sends_a_queued_write_of_a_lost_hold)
+@in_virtual_time()
+async def test_a_write_that_waits_for_a_connection_is_not_sent_after_the_loss(cluster, ann):
+    """The session lives on."""
+    with pytest.raises(quorate.HoldLostMeanwhile):
+        async with ann.lock("/l") as hold:
+            with cluster.cut(ann):
+                cluster.disconnect(ann)
+                await until(lambda: ann.state is not quorate.State.CONNECTED)
+                task = asyncio.create_task(ann.create("/late"))
+                await asyncio.sleep(0.01)
+                hold.contender.lose("the lease has run out")
+    with pytest.raises(quorate.HoldLostBefore):
+        await task
 
 
 @in_virtual_time()
@@ -210,6 +241,7 @@ async def test_a_run_that_is_over_its_limit_writes_only_outside_its_hold(ann):
 
 
 @pytest.mark.parametrize("groups", [1, 2])
+@catches(checks_no_other_clients_hold)
 def test_another_client_in_the_block_is_guarded_and_gets_the_plain_results(groups):
     """Its write is in the network while the lock passes on."""
 
@@ -253,6 +285,7 @@ async def test_writes_across_groups_keep_their_order_and_their_results(ann):
 
 
 @pytest.mark.parametrize("groups", [1, 2])
+@catches(leaves_a_blocked_command_waiting)
 def test_a_blocked_command_of_a_lost_hold_never_runs(groups):
     """The session lives on, and the caller is a task that nobody cancels."""
 

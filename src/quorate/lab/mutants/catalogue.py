@@ -30,6 +30,7 @@ _MODULES = (
     "start_up",
     "locks",
     "lock_grants",
+    "guards",
     "jobs",
     "caches",
     "restores",

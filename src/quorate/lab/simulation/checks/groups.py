@@ -68,7 +68,7 @@ class GroupChecker:
         self.undecided = 0
 
     def on_guarded(self, call: Call, lock: str, fence: int) -> None:
-        """Note a transaction under a hold."""
+        """Note a write under a hold."""
         self._fences[call] = lock, fence
 
     def check_calls(self) -> None:
@@ -131,7 +131,7 @@ class GroupChecker:
 
     @safety("Chubby §2.4")
     def guards_hold_across_groups(self) -> str | None:
-        """Transactions under the holds of one lock change a znode in the order of their fences."""
+        """Writes under the holds of one lock change a znode in the order of their fences."""
         applied = [(each.at, call, each.path) for call in self._fences for each in call.changes]
         highest: dict[tuple[str, str], int] = {}
         for _, call, path in sorted(applied, key=lambda each: each[0]):

@@ -134,6 +134,9 @@ class JobsWorkload(ProgramWorkload):
         while world.now_us < end_us:
             with suppress(asyncio.CancelledError):
                 await sleep(end_us - world.now_us)
+        if work_us >= SECOND or run.hold.lost:
+            with suppress(asyncio.CancelledError):
+                await self._block_writes.write(process, run.hold)
         work.has_failed = rng.chance(self.FAILURE_RATE)
         self._report_event(process.name, f"ends {work}")
         if work.has_failed:

@@ -3,7 +3,8 @@
 A holder checks that it is sure, works for a while, and then writes without checking again, so that
 some writes come late. They go to an external store that checks fences, and with ``guarded`` also
 into the tree, under the hold. A leader, and a holder with ``stop``, works in a block, which the
-client cancels when the hold is lost. Other holders call ``acquire`` and ``release``.
+client cancels when the hold is lost; it makes plain writes too. Other holders call ``acquire`` and
+``release``.
 
 Invariant: when the faults end, holders release at once and every waiter must still get its turn.
 """
@@ -23,6 +24,7 @@ from quorate.lab.simulation.checks.lock_progress import LockProgressChecker
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep
+from quorate.lab.simulation.workloads.guarded_writes import GuardedWrites
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 
 WORK_US: Final = 600 * MS
@@ -35,6 +37,7 @@ class Audience(NamedTuple):
     locks: LockChecker
     barriers: BarrierChecker
     progress: LockProgressChecker
+    block_writes: GuardedWrites
     counts: Counter[str]
     report: Callable[[str, str], None]
     limited: Callable[[int], int]
@@ -150,6 +153,14 @@ class LockCall:
                 self._locks.on_store(attempt)
             if "guarded" in self.step.options:
                 self.process.spawn(self._write_under, hold)
+                self._write_in_block(hold)
+        if hold.lost:  # as a task that the block has left behind
+            await sleep(self._to.limited(self.process.route.rng.draw(4 * WORK_US)))
+            self._write_in_block(hold)
+
+    def _write_in_block(self, hold: Hold) -> None:
+        if "stop" in self.step.options or self.step.verb == "lead":
+            self.process.spawn(self._to.block_writes.write, self.process, hold)
 
     async def _write_under(self, hold: Hold) -> None:
         was_sure = hold.is_sure  # otherwise the client refuses without asking a node

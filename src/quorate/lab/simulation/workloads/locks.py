@@ -63,7 +63,9 @@ class LocksWorkload(ProgramWorkload):
         self._barriers = BarrierChecker()
         self._progress = LockProgressChecker(stage.cluster, self._locks, self._barriers)
         checkers = self._locks, self._barriers, self._progress
-        self._audience = Audience(*checkers, self._counts, self._report_event, self._limited)
+        self._audience = Audience(
+            *checkers, self._block_writes, self._counts, self._report_event, self._limited
+        )
         self._calls: dict[Any, LockCall | BarrierCall] = {}  # of living processes, by task
         self._interrupted: dict[int, list[ParsedStep]] = {}  # by the death of a client's process
         self._attempts: list[Attempt] = []

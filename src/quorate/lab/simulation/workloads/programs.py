@@ -18,6 +18,7 @@ from quorate.lab.simulation.model.client_process import FAULTS, ONE_SIDED_RESETS
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.sockets import Route
 from quorate.lab.simulation.scenario import Step
+from quorate.lab.simulation.workloads.guarded_writes import GuardedWrites
 from quorate.lab.simulation.workloads.node_settings import server_settings
 from quorate.lab.simulation.workloads.servers import ServerWorkload
 from quorate.lab.simulation.workloads.syntax import ParsedStep, Syntax, at_least
@@ -59,6 +60,7 @@ class ProgramWorkload(ServerWorkload):
         """Set up the check of leases. A client's process starts with its first step."""
         super().enter(stage)
         self._locks = LockChecker(stage.world)
+        self._block_writes = GuardedWrites(self._counts)
         self._options: dict[int, dict[str, int]] = {}  # of each client's next process
         self._processes: dict[int, ClientProcess] = {}
         self._seen_zxid = 0
@@ -81,6 +83,7 @@ class ProgramWorkload(ServerWorkload):
             self._on_restored(tree)
         if not self._is_lost:
             self._seen_zxid = max(self._seen_zxid, tree.zxid)
+            self._block_writes.on_tree(tree)
             self._on_tree(tree)
         super().on_turn(host, turn)
 

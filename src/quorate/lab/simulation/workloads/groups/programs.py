@@ -144,12 +144,14 @@ class Program:
         self.space.counts["listings"] += 1
         return " ".join(names)
 
-    async def _set(self, *paths: str) -> None:
+    async def _set(self, *paths: str, under: tuple[str, int] | None = None) -> None:
         calls: dict[str, list[Call]] = {path: [] for path in paths}
 
         async def write(path: str) -> None:
             with self._recorded(path) as call:
                 calls[path].append(call)
+                if under is not None:  # only the block guards it
+                    self.space.checker.on_guarded(call, *under)
                 await self.client.set(path, call.put(path), timeout_ms=self._timeout_ms)
 
         try:
@@ -391,7 +393,11 @@ class Program:
             self._seen_at = max(self._seen_at, self.space.released_at.get(lock, 0))
             try:
                 await self._get(path)
-                await (self._set(path) if "plain" in self._options else self._transact(write, hold))
+                if "plain" in self._options:
+                    await self._think()
+                    await self._set(path, under=(lock, hold.fence))
+                else:
+                    await self._transact(write, hold)
             finally:
                 if hold.is_sure:
                     self.space.released_at[lock] = self._ledger.now()
