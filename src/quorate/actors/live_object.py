@@ -16,6 +16,7 @@ from quorate.actors.aliases import Aliases, has_other_references
 from quorate.actors.classes import ActorClass
 from quorate.objects.values import Unfit
 from quorate.objects.values.format import SCALARS
+from quorate.objects.values.records import KEPT
 from quorate.protocol.actor_records import STATE_BYTES_MAX, State
 
 _REFILLED: Final[dict[type, Any]] = {
@@ -110,7 +111,7 @@ class LiveObject:
         if private := self.private_of(it):
             has_index = not self._aliases.indexes.isdisjoint(private)
             self.is_detached |= has_index or self.is_reached_from(private.values())
-        for name in layout.record.state(it).keys() - saved.keys():
+        for name in layout.record.state(it).keys() - saved.keys() - {KEPT}:
             object.__delattr__(it, name)
         layout.record.fill(it, saved.items())
         self._note(state)

@@ -10,6 +10,7 @@ class Plan(Enum):
     FREE = "free"
 
 
+@quorate.named("Member")
 @dataclass
 class Member:
     plan: Plan = Plan.FREE

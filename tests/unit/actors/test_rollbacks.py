@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate.actors.aliases import Aliases
+from quorate.actors.live_object import LiveObject
 from quorate.objects.values import conversion, unknown_fields
 from support.edited_values import Deployments, assert_refused, edited, project
 from support.mutants import must_fail
@@ -79,8 +81,8 @@ LINES = {
 GIFT = "class Paper(Enum):\n    RED = 1\n@dataclass\nclass Gift:\n    paper: Paper\n    to: Any\n"
 MADE = """[
     *(Line(n=n, gift=Gift(Paper.RED, {(n,): [{n}] * 2})) for n in range(9)),
-    *[Line(n=9, gift=(gift := Gift(Paper.RED, defaultdict(list, a=[1]))))] * 2,
-    Line(n=10, gift=gift),
+    *[Line(n=9, gift=Gift(Paper.RED, defaultdict(list, a=[1])))] * 2,
+    Line(n=10),
 ]"""
 
 
@@ -112,10 +114,52 @@ def test_old_code_keeps_an_added_field_of_a_nested_class(tmp_path: Path, kind: s
     roll_back_and_forth(tmp_path, kind)
 
 
+@pytest.mark.parametrize("place", ["box", "box.it[1]"])
+def test_a_kept_field_still_shares_its_value(tmp_path: Path, place: str) -> None:
+    """It follows what old code does to the value, also through a second old text."""
+    site, old = Deployments(tmp_path), project("list[Line]", LINES["dataclass"])
+    more = "best: Any = None"
+    edit = ("    async def", f"    {more}\n    async def") if place == "box" else ("# more", more)
+    with site.running(new := edited(old, *edit)) as code:
+        box = code.value("Box([Line(1), Line(2)])")
+        eval(place).best = [box.it[0]]
+        state = code.kind.state_of(box, {})
+    for files in (old, edited(old, "n: int", "n: int | None")):
+        with site.running(files) as code:
+            state = code.kind.fit(state)
+            live = LiveObject(code.kind, Aliases(code.kind.layout.catalog), state)
+            live.it.it[0].n = 1000
+            live.restore(state)
+            live.it.it[0].n += 10
+            state = live.save(state)
+    with site.running(new) as code:
+        box = code.kind.layout.load(code.kind.fit(state).base)[0]
+        assert eval(place).best[0] is box.it[0]
+        assert box.it[0].n == 21
+
+
+def test_kept_fields_still_share_a_value_that_old_code_never_sees(tmp_path: Path) -> None:
+    """Also if a text in between has only some of those fields."""
+    site, old = Deployments(tmp_path), project("list[Line]", LINES["dataclass"])
+    middle = edited(old, "# more", "tags: Any = None")
+    with site.running(
+        new := edited(middle, "    async def", "    a: Any = None\n    async def")
+    ) as code:
+        first = code.kind.state_of(code.value("Box([Line(1, a := [[]]), Line(2, a)], a)"), {})
+    for texts in ([old], [old, edited(old, "n: int", "n: int | None")], [old, middle, old]):
+        state = first
+        for files in (*texts, new):
+            with site.running(files) as code:
+                state = code.kind.fit(state)
+                box = code.kind.layout.load(state.base)[0]
+        assert box.a == [[]]
+        assert box.a is box.it[0].tags is box.it[1].tags
+
+
 def test_without_that_the_field_is_reset(tmp_path: Path) -> None:
     """The mutant of that rule is caught."""
     must_fail(
-        lambda patches: patches.put(unknown_fields._Stored, "attach", lambda _: None),
+        lambda patches: patches.put(unknown_fields._Stored, "attach", lambda *_, **__: None),
         lambda: roll_back_and_forth(tmp_path, "dataclass"),
     )
 

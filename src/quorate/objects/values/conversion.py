@@ -135,10 +135,21 @@ class Converter:
                 raise
             raise Unfit(f"has {error}, which this code drops; run code that has it") from None
 
+    def has_converted(self, old: Any) -> bool:
+        """Whether a mutable value of the old state has a counterpart in the new one."""
+        return id(old) in self._converted
+
     def _check_models(self) -> None:
         if not (self._keeps_types or self._drops_fields):
             made = {id(it): it for it in self._converted.values()}
             check_models(self._catalog, made.values(), is_call=self._is_call)
+
+    def counterpart(self, old: Any) -> Any:
+        """Convert a value that no field holds, or return what it has been converted to."""
+        try:
+            return self._convert(old, ANY, ABSENT, Change.NO)
+        except _Dropped as error:
+            raise Unfit(f"keeps a field with {error}, which this code drops") from None
 
     def check_unread(self, old: View, read: Collection[str], new: Any) -> None:
         """Raise ``Unfit`` if ``upgrade`` has lost the value of a field that it has not read."""

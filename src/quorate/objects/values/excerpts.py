@@ -19,23 +19,27 @@ class Excerpts:
         self._forms = self._root.pop(f.FORMS, [])
         self._numbered: list[Any] = []
         self._number(self._root)
+        self._numbers = {id(it): number for number, it in enumerate(self._numbered)}
 
-    def of_root(self, name: str) -> bytes:
-        """A base with only this field. Its forms list all fields that were beside it."""
-        tree = self._copy(self._root[name], self._root, lambda tag: tag)
-        beside = (f.RECORD, "", [it for it in self._root if type(it) is str])
-        return f.encode({name: tree, f.FORMS: [*self._forms, beside]})
+    def of(self, number: int, name: str) -> tuple[bytes, list[int]]:
+        """A base with only one field of an instance, and the present numbers of its values.
 
-    def of_instance(self, number: int, name: str) -> bytes:
-        """The same for a field of a nested instance, with only the forms that it needs."""
+        The forms for a field of the root list all fields that were beside it.
+
+        Raises:
+            Unfit: the field refers to its instance.
+        """
         owner, tags = self._numbered[number], dict[int, int]()
-        names = self._forms[owner[0] - f.FIRST_FORM][2]
-        tree = self._copy(
-            owner[1 + names.index(name)],
-            owner,
-            lambda tag: tags.setdefault(tag, f.FIRST_FORM + len(tags)),
-        )
-        return f.encode({name: tree, f.FORMS: [self._forms[tag - f.FIRST_FORM] for tag in tags]})
+        if owner is self._root:
+            tree, sources = self._copy(owner[name], owner, lambda tag: tag)
+            forms = [*self._forms, (f.RECORD, "", [it for it in owner if type(it) is str])]
+        else:
+            field = owner[1 + self._forms[owner[0] - f.FIRST_FORM][2].index(name)]
+            tree, sources = self._copy(
+                field, owner, lambda tag: tags.setdefault(tag, f.FIRST_FORM + len(tags))
+            )
+            forms = [self._forms[tag - f.FIRST_FORM] for tag in tags]
+        return f.encode({name: tree, f.FORMS: forms}), [self._numbers[it] for it in sources]
 
     def _number(self, tree: Any) -> None:
         if type(tree) in (list, dict):
@@ -48,7 +52,7 @@ class Excerpts:
             return True
         return bool(tree[0] >= f.FIRST_FORM and self._forms[tree[0] - f.FIRST_FORM][0] == f.RECORD)
 
-    def _copy(self, field: Any, owner: Any, retag: Callable[[int], int]) -> Any:
+    def _copy(self, field: Any, owner: Any, retag: Callable[[int], int]) -> tuple[Any, list[int]]:
         """Number a field's values from 1, and write out those that it has in common with others."""
         numbers: dict[int, int] = {}
 
@@ -68,7 +72,7 @@ class Excerpts:
                 made[0] = retag(made[0])
             return made
 
-        return copy(field)
+        return copy(field), list(numbers)
 
 
 def _mapped(tree: Any, change: Callable[[Any], Any]) -> Any:

@@ -33,6 +33,7 @@ from quorate.objects.values.records import (
     Catalog,
     PublicRecord,
     Record,
+    UrlRecord,
     is_standard,
     kind_of,
     plain_value,
@@ -111,9 +112,9 @@ class Layout:
                 )
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
-        for it in list(every.values())[1:] if hides_private else ():
+        for it in every.values() if hides_private else ():
             it.can_keep = (
-                type(it) is Record and it.kind == f.RECORD and bool(it.cls.__weakrefoffset__)
+                type(it) is not UrlRecord and it.kind == f.RECORD and bool(it.cls.__weakrefoffset__)
             )
         self._is_flat = not self.record.slots and self.record.has_dict
         self._scalars = {k: it.types & SCALARS for k, it in self.record.specs.items()}
@@ -182,7 +183,7 @@ class Layout:
         """
         if type(it) is not self.cls:
             raise Unfit("has become an instance of another class", self.name)
-        if 0 < len(base := self.save_flat(it)) <= size_max:
+        if not self.record.kept and 0 < len(base := self.save_flat(it)) <= size_max:
             return base, Tracker(self.catalog, it, self._root_location)
         writer = Writer(self.catalog, size_max)
         base = writer.base(it, self.record, self.name)
@@ -376,8 +377,8 @@ class Layout:
         runs_upgrade: bool,
         keeps_types: bool = False,
         keep: Keep | None = None,
-    ) -> tuple[Any, set[str]]:
-        """Build an object from ``load_as_views``; also return the fields that had no value."""
+    ) -> tuple[Any, Converter]:
+        """Build an object from ``load_as_views``; also return its last converter."""
         field_info = old_info, self._field_info
         converter = Converter(
             self.catalog,
@@ -394,7 +395,7 @@ class Layout:
             converter = Converter(self.catalog, field_info, {})
             it = converter.root(new, self.spec, self.name, it)
             converter.check_unread(old, read, it)
-        return it, converter.defaulted
+        return it, converter
 
     def load_as_views(
         self, base: bytes, stamp_of: StampOf = None

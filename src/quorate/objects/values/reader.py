@@ -313,8 +313,9 @@ class Reader:
             vars(it).update(state)
         elif record.can_keep and KEPT in names:
             found = dict(state)
-            record.keep(it, found.pop(KEPT))
+            kept = found.pop(KEPT)
             record.fill(it, found.items())
+            record.keep(it, kept)
         else:
             record.fill(it, state)
         return it

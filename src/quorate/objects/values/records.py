@@ -82,7 +82,7 @@ class Record:
         implied: defaults that ``state`` adds, as an instance may leave them to its class.
         specs: the annotation of each field; other attributes may hold anything.
         kept: by ``id``, the ``KEPT`` of instances, which their own code must not see.
-        can_keep: it is nested in an actor's state, and its instances allow weak references.
+        can_keep: it is in an actor's state, and its instances allow weak references.
         is_value: frozen, and compared by all fields: equal instances have equal contents.
     """
 
@@ -166,7 +166,7 @@ class Record:
                     found[name] = slot.__get__(it)
                 except AttributeError:
                     continue
-        if self.kept and id(it) in self.kept:
+        if self.kept and self.kept.get(id(it)):
             found = found | {KEPT: self.kept[id(it)]}
         if self.is_plain or tuple(found) == self.fields:
             return found
@@ -199,9 +199,10 @@ class Record:
                 object.__getattribute__(it, "__dict__")[name] = value
 
     def keep(self, it: Any, fields: Any) -> None:
-        """Give an instance its ``KEPT``, for as long as it lives."""
+        """Give an instance its ``KEPT``, for as long as it lives; None takes it away."""
+        if id(it) not in self.kept:
+            weakref.finalize(it, self.kept.pop, id(it), None).atexit = False
         self.kept[id(it)] = fields
-        weakref.finalize(it, self.kept.pop, id(it), None).atexit = False
 
     def fill_column(self, instances: Sequence[Any], name: str, values: Sequence[Any]) -> None:
         """Set one attribute of many instances."""
@@ -293,8 +294,17 @@ class PublicRecord(Record):
                 del table[name]
         self.attributes = frozenset(self.fields)
 
+    def fill(self, it: Any, state: Iterable[tuple[str, Any]]) -> None:
+        """Also set or remove ``KEPT``."""
+        found = dict(state)
+        if KEPT in found or id(it) in self.kept:
+            self.keep(it, found.pop(KEPT, None))
+        super().fill(it, found.items())
+
     def state(self, it: Any) -> dict[str, Any]:
         """Return the attributes of the instance ``it`` that do not begin with ``_``."""
+        if self.kept and (kept := self.kept.get(id(it))):
+            return {k: v for k, v in super().state(it).items() if k[:1] != "_"} | {KEPT: kept}
         if self.has_dict and not self.slots:
             if tuple(found := it.__dict__) == self.fields:
                 return found  # type: ignore[no-any-return]
