@@ -64,7 +64,7 @@ class Items:
         try:
             _check_annotation(annotation)
             self._decode = msgspec.json.Decoder(annotation, dec_hook=_model_of).decode
-        except NotImplementedError:
+        except RuntimeError:  # from msgspec, for ``takes_self`` of attrs
             raise TypeError("a default depends on self; set it in __attrs_post_init__") from None
         except (NameError, SyntaxError) as error:
             raise TypeError(f"in an annotation, {error}; write a valid type") from None

@@ -151,7 +151,7 @@ def why_unfit(hint: Any, where: str, *, may_be_any: bool) -> str:
         try:
             found = info.type_info(leaf)
             decoder(leaf)
-        except (TypeError, NotImplementedError) as error:
+        except (TypeError, RuntimeError) as error:  # the latter for ``takes_self`` of attrs
             return f"{path}: {shown} cannot be encoded: {error}"
         if isinstance(found, (info.CustomType, info.StructType)):
             return f"{path}: {shown} cannot be encoded; use dataclasses, lists, dicts and sets"

@@ -216,6 +216,10 @@ class _Stored:
             Unfit: a value would become two.
         """
         carried: dict[int, tuple[_Field, dict[str, bytes], dict[str, Any]]] = {}
+        for field in self._fields:  # a linked value lives on, even if no known field has it
+            for each in () if field.is_fresh else field.values.values():
+                if type(each) is not tuple:
+                    converter.counterpart(each)
         uses = Counter(id(it) for field in self._fields for it in field.values.values())
         tokens: defaultdict[int, list[Any]] = defaultdict(list)
         for field in self._fields:  # may grow meanwhile
@@ -223,7 +227,7 @@ class _Stored:
             for number, each in field.values.items():
                 is_token = type(each) is tuple
                 value = self._by_token.get(id(each[0]), each[0]) if is_token else each
-                if converter.has_converted(value) or not (field.is_fresh or is_token):
+                if converter.has_converted(value):
                     links[number] = converter.counterpart(value)
                 elif is_token or uses[id(value)] > 1:
                     links[number] = (tokens[id(value)],)
