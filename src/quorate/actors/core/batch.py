@@ -171,9 +171,9 @@ class Batch:
         if outcome.state is None:
             # It may have failed only for a callee's outdated copy, which no save will check.
             callees = [] if run.is_conflict else list(run.changes.values())
-            error = yield from self._compare(callees)
-            run.is_conflict |= error is not None
-            run.release_callees(Ending.ABORTED if error is None else Ending.UNKNOWN)
+            is_outdated = (yield from self._compare(callees)) is not None
+            run.is_conflict |= is_outdated
+            run.release_callees(Ending.UNKNOWN if is_outdated else Ending.ABORTED)
             self._on_failure(job, run, outcome)
             return job.ask is not None and not run.is_conflict
         self._last_run = run
