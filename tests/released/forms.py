@@ -168,9 +168,7 @@ FORMS = {
     )._replace(is_sent=False),
     "actor over": _frame(wire.Over(_ANN, b"joint", wire.Ending.ABORTED)),
     "actor heard": _frame(wire.Heard(3, True)),
-    "actor reply": _frame(
-        wire.Reply(2, wire.Status.AGAIN, b"answer", [_CHANGE], b"doom", [6])
-    )._replace(is_sent=False),
+    "actor reply": _frame(wire.Reply(2, wire.Status.AGAIN, b"answer", [_CHANGE], b"doom", [6])),
     "actor behind": _frame(wire.Behind(_ANN, b"joint", [(_BOB, (8_000, "id"))])),
     "actor proof of a worker": _frame(
         wire.Proof(b"nonce", wire.digest(b"secret", b"role", "a:1", b"1", b"2"), 1)

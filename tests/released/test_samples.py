@@ -5,6 +5,8 @@ from pathlib import Path
 from typing import Any, get_args
 
 import pytest
+from msgspec import Struct, msgpack
+from msgspec.structs import astuple
 
 from quorate.client.core.actors.wire import Frame
 from quorate.consensus.raft.messages import RaftMessage
@@ -25,6 +27,19 @@ def recorded(release: Path) -> dict[str, bytes]:
 def fits(name: str, then: bytes, now: bytes) -> bool:
     if name in FORMS and FORMS[name].may_grow:
         return is_within(json.loads(then), json.loads(now))
+    if name in FORMS and isinstance(sent := FORMS[name].value, get_args(Frame)):
+        return is_extended(msgpack.decode(then), msgpack.decode(now), sent)
+    return now == then
+
+
+def is_extended(then: Any, now: Any, sent: Any) -> bool:
+    """Workers and callers ignore the fields at the end of a struct that they do not know."""
+    if isinstance(sent, Struct):
+        fields = astuple(sent)
+        sent = [now[0], *fields][-len(now) :][: len(then)]  # a frame begins with its tag
+        now = now[: len(then)]
+    if isinstance(sent, list) and len(then) == len(now):
+        return all(map(is_extended, then, now, sent, strict=True))
     return now == then
 
 

@@ -30,10 +30,10 @@ def keeps_a_key_after_its_save(original: Any, self: Hold, parts: Any) -> Steps[A
 
 @GROUP.mutant(DriverHost, "post", _SOURCE)
 async def ignores_the_key_of_a_message(
-    original: Any, self: DriverHost, message: Message, due_ms: int | None
+    original: Any, self: DriverHost, message: Message, *rest: Any
 ) -> None:
     """A message is stored together with the receipt of its idempotency key."""
-    await original(self, message._replace(receipt=b""), due_ms)
+    await original(self, message._replace(receipt=b""), *rest)
 
 
 @GROUP.mutant(Batch, "_keep_receipt", _SOURCE)

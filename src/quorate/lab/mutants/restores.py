@@ -20,5 +20,5 @@ def grants_holds_right_after_a_restore(_self: RestoreGap) -> int:
 
 
 @OF_JOBS.mutant(Agenda, "_pass_gap", _SOURCE)
-def runs_the_occurrences_of_the_gap(_self: Agenda, _until_ms: int) -> None:
+def runs_the_occurrences_of_the_gap(_self: Agenda, _until_ms: int, _who: str) -> None:
     """A job does not run what the cluster before a restore may have run."""

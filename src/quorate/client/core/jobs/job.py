@@ -252,10 +252,10 @@ class JobCore(Participant):
         date_ms = self._claimable_ms()
         found = job_record.decode(znode.data) if znode else None
         if znode and found and found != term.record and _is_copy(znode):
-            if term.record is None:
-                term.copied_ms = cluster_ms if self.test_date_ms else znode.stat.mtime
-            else:
+            if term.record is not None:
                 found = None
+            elif self.test_date_ms is None:  # a test's calendar has no date for that write
+                term.copied_ms = znode.stat.mtime
         new = JobRecord(self.schedule.text, max(date_ms, cluster_ms))
         record = term.record = found or term.record or new
         restored_zxid = self.core.layout.restored_zxid if found and self.core.layout else 0
