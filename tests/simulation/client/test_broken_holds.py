@@ -112,3 +112,17 @@ async def test_shared_holders_have_the_ending_that_kazoo_waits_for(ann, bob):
         assert one.path[:-10].endswith("__lock__")
         assert other.path[:-10].endswith("__lock__")
         assert await bob.lock("/l").try_acquire() is None
+
+
+@in_virtual_time(groups=2)
+async def test_a_placed_lock_cannot_be_deleted_before_its_holder_has_left(ann, bob):
+    """That delete also changes the shard map."""
+    await ann.create("/l")
+    await ann.move("/l", group=2)
+    hold = await ann.lock("/l").acquire()
+    await bob.delete(hold.path)
+    with pytest.raises(quorate.NotEmpty):
+        await bob.delete("/l")
+    assert await bob.lock("/l").try_acquire() is None
+    await hold.release()
+    await bob.delete("/l")
