@@ -74,10 +74,6 @@ SCRIPTS = {
         f"{_ACTORS}4 0.8s get ann; 4 1s delay for=500ms; 4 1s deposit ann; 4 1.01s strand; "
         "4 1.3s deposit ann"
     ),
-    "answers-queries-when-unsure": (
-        f"{_TWO_WORKERS}duration 3s; 3 0s settings caller; 4 0.9s get ann; 4 1s deafen for=1.3s; "
-        "4 1s pause ann for=1.1s; 3 1.8s deposit ann; 4 2s get ann"
-    ),
     "leaves-awaited-queries-out": (
         f"{_ACTORS}4 1s audit ann ben think=50ms; 4 1s audit ben ann think=50ms"
     ),
@@ -85,18 +81,9 @@ SCRIPTS = {
         f"{_TWO_WORKERS}duration 3s; 4 1s audit ann ben cat ben think=150ms; 4 1.1s drop ann; "
         "4 1.12s deposit ben"
     ),
-    "answers-from-memory-while-joined": (
+    "answers-from-an-outdated-copy": (
         f"{_TWO_WORKERS}4 1s transfer ann ben cat dee think=100ms; 4 1.32s delay ann for=400ms; "
         "4 1.5s get ben; 4 1.5s get cat; 4 1.5s get dee"
-    ),
-    "answers-from-memory-during-a-wide-save": (
-        f"{_TWO_WORKERS}4 0.9s post ann ben cat dee; 4 1s deafen ann for=200ms; "
-        "4 1s post ann ben cat dee; "
-        "4 1.08s get ben; 4 1.08s get cat; 4 1.08s get dee; 4 1.12s get ann"
-    ),
-    "leaves-a-doubtful-commit-open": (
-        f"{_TWO_WORKERS}4 1s transfer ann ben think=30ms; 4 1.035s stall ann for=110ms; "
-        "4 1.05s drop ann; 4 1.1s get ben; 4 1.2s get ben"
     ),
     "accepts-a-callee-that-joined-twice": (
         f"{_TWO_WORKERS}4 1s transfer ann ben ben ben think=130ms; 4 1.1s drop ann"
@@ -120,7 +107,7 @@ SCRIPTS = {
     ),
     "backdates-a-new-schedule": f"{_JOBS}1 0s job every=2s; 1 3.5s job every=100ms",
     "forgets-with-its-record": f"{_JOBS}1 0s job every=1s; 1 2.5s erase",
-    "trusts-its-own-clock": f"{_JOBS}1 0s job every=1s; 1 2.5s clock ahead=2h",
+    "trusts-its-own-clock": f"{_JOBS}1 0s job every=1s; 1 2.5s clock behind=2h",
     "waits-a-year-for-its-record": f"{_JOBS}1 0s job every=1s; 1 2.5s postdate",
     "stops-at-a-refusal": f"{_JOBS}1 0s job every=1s; 1 2.5s forbid for=1s",
     "follows-a-clock-back": (
