@@ -10,7 +10,13 @@ import pytest
 import quorate
 from quorate.client import driver
 from quorate.client.core import session
-from simulation.client import test_caches, test_outcomes, test_sessions, test_transactions
+from simulation.client import (
+    test_caches,
+    test_guards,
+    test_outcomes,
+    test_sessions,
+    test_transactions,
+)
 from support.harness import PATIENCE
 from support.services import needs_zookeeper
 from support.virtual_time import call_with_clients
@@ -20,6 +26,7 @@ pytestmark = [pytest.mark.process, needs_zookeeper]
 TESTS = [
     test_caches.test_a_writer_that_has_lost_its_turn_queues_again,
     test_caches.test_a_cancelled_write_leaves_nothing_stale_and_nothing_behind,
+    test_guards.test_writes_in_a_block_have_their_plain_results_until_its_znode_is_deleted,
     test_outcomes.test_a_timeout_at_the_last_arrival_gives_both_parties_the_same_answer,
     test_outcomes.test_a_party_that_does_not_wait_passes_only_as_the_last_one,
     test_outcomes.test_a_party_that_may_not_delete_its_znode_is_never_refused,

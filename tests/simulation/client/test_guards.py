@@ -133,6 +133,37 @@ async def test_a_write_just_after_a_pause_is_refused_before_the_client_has_notic
 
 
 @in_virtual_time()
+async def test_writes_in_a_block_have_their_plain_results_until_its_znode_is_deleted(ann, bob):
+    """ZooKeeper gets each in a transaction with a check."""
+    top = await ann.create("/guarded-", sequential=True)
+
+    async def write_late(hold):
+        with hold.outside():
+            await bob.delete(hold.path)
+        await hold.wait_over()
+        await ann.set(top, b"late")
+
+    with pytest.raises(quorate.HoldLostMeanwhile):
+        async with ann.lock(f"{top}/l") as hold:
+            created = await ann.create(f"{top}/a/b", b"1", ephemeral=True, make_parents=True)
+            assert created.stat == await ann.exists(created)
+            assert await ann.set(created, b"2") == await ann.exists(created)
+            with pytest.raises(quorate.BadVersion) as caught:
+                await ann.delete(created, version=0)
+            assert (caught.value.path, caught.value.part) == (created, None)
+            with pytest.raises(quorate.NoNode) as caught:
+                async with ann.transaction() as both:
+                    both.set(top, b"")
+                    both.set(f"{top}/missing", b"")
+            assert caught.value.part == 1
+            assert await ann.counter(f"{top}/n").add() == 1
+            late = asyncio.create_task(write_late(hold))
+            await asyncio.sleep(60)
+    with pytest.raises(quorate.HoldLostBefore):
+        await late
+
+
+@in_virtual_time()
 async def test_outside_lifts_the_guard_of_one_hold_only(cluster, ann):
     """Nested blocks guard by all their holds."""
     await prepare(ann)
