@@ -219,7 +219,7 @@ def test_a_path_that_moved_after_the_backup_is_copied_from_a_second_restore(grou
         with Groups(tmp_path / "second", options=SHORT_LEASES, kind=Cluster) as second:
             second.secret_file.write_text(groups.secret)
             for number in (1, 2):
-                restore(second, number, backup)
+                restore(second, number, backup, "--spare")
             second.start()
             ends = ("--from", f"{second.servers}/b", "--to", f"{groups.servers}/b")
             operate(groups, "import", "--once", "--merge", *ends)

@@ -90,7 +90,7 @@ def test_a_group_is_restored_alone_on_another_machine(tmp_path, number):
         operate(machines, "snapshot", "save", backup, "--admin", admin)
         write(machines, b"new", 1, 2)
         restore = ("snapshot", "restore", backup, "--group", number, "--alone", "--data")
-        offer(machines, other, number, 10, *restore)
+        offer(machines, other, number, 10, *restore[:-1], "--spare", "--data")
         wait_set_aside(machines, other, "restored")
 
         before = len(machines.log(other))
@@ -226,7 +226,7 @@ def test_a_restore_without_alone_is_not_ready_and_can_be_repeated(tmp_path, numb
                 return "it has no /zookeeper/machines/plan" in machines.log("m1")
             return b"needs --alone" in machines.page("m1", "/ready")
 
-        restore(10)
+        restore(10, "--spare")  # or the command would find the leader of the other group
         wait_until(is_noticed, PATIENCE, "the reason")
         write(machines, b"new", 3 - number)
         restore(20, "--alone")

@@ -88,8 +88,6 @@ def command(
 ) -> None:
     """Check the backup and write the directory."""
     new = describe_member(node_id, cluster, skips_wait=skip_wait)
-    if spare and alone:
-        raise UsageError("--alone replaces a group of the old cluster; leave --spare out")
     try:
         if not spare:
             _require_stopped(file, group if alone else None)
