@@ -209,3 +209,9 @@ async def test_foreign_and_garbled_znodes_break_no_listing(quorate_actors, quora
             await run("show", "Other", "a")
         assert await run("retry", "--all", "--json") == {"retried": [other], "garbled": [garbled]}
         await run("drop", garbled)
+        unkeyed = records.encode(Letter("0123456789abcdef-7", b"add \x80", 1, "it ends workers"))
+        await client.create(ANN.path("failed") + "-0000000009", unkeyed)
+        with pytest.raises(UsageError, match="may have made it again"):
+            await run("retry", call := f"Till-{ANN.partition}-f9")
+        assert await run("retry", "--all", "--json") == {"retried": [], "calls": [call]}
+        await run("drop", call)
