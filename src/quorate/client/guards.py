@@ -73,19 +73,19 @@ class EnteredBlock(Block):
 
 
 class ContextGuard(Guard):
-    """The guard of a context."""
+    """The guard of a context.
+
+    Attributes:
+        engine: that of all its holds, if they are on quorate; its writes need no check. Else None.
+    """
 
     blocks: tuple[EnteredBlock, ...]
 
-    def is_sure_in(self, session: object, now_ms: int) -> bool:
-        """The common case, in few steps: all holds are sure, and in this session."""
-        for block in self.blocks:
-            holder = block.holder
-            if holder.core is not session or block.verdict is not None:
-                return False
-            if not holder.sure_for_ms(now_ms):
-                return False
-        return True
+    def __init__(self, blocks: tuple[EnteredBlock, ...]) -> None:
+        super().__init__(blocks)
+        engine = blocks[0].engine
+        is_own = all(block.engine is engine and block.holder.core.is_own for block in blocks)
+        self.engine = engine if is_own else None
 
 
 GUARD: Final[ContextVar[ContextGuard | None]] = ContextVar("quorate_guard", default=None)

@@ -39,10 +39,9 @@ Invariant: a request is completed either by its caller or by the core, never by 
 import select
 from collections.abc import Callable, Iterator
 from types import BuiltinFunctionType
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar
 
 from quorate.client.clock import now_ms
-from quorate.client.core.guard import Guard
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.rehearsal import Rehearsal, after_release, may_rehearse
 from quorate.client.core.requests import Request
@@ -128,8 +127,8 @@ class Lane:
         at = last.commits[0]
         assert at is not None
         # After ``last`` is read, so that the claim fails if another thread releases the hold.
-        guard = request.guard
-        if guard is not None and not cast("Guard", guard).is_kept_in(self.shortcut.core):
+        guard: Any = request.guard
+        if guard is not None and not guard.is_kept_in(self.shortcut.core):
             return None
         exchange = Exchange(request, self.shortcut.encode(at, request), sent_ms)
         frame = self._send(last, exchange, 1, request.due_ms)

@@ -30,10 +30,14 @@ _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
 
 def write[T](engine: Engine, request: Request[T]) -> T:
     """Send a write under the caller's guard, if it has one."""
-    guard, core = GUARD.get(), engine.core
-    if guard is None or (guard.is_sure_in(core, engine.now_ms()) and core.is_own):
-        request.guard = guard
-        return engine.call(request)
+    guard = GUARD.get()
+    if guard is not None and guard.engine is engine:  # the common case, in few steps
+        for block in guard.blocks:
+            if block.verdict is not None or not block.holder.sure_for_ms(engine.now_ms()):
+                break
+        else:
+            request.guard = guard
+            return engine.call(request)
     while True:
         request.guard = guard = require_holds(where_of(request.name, request.path))
         if not (blocks := _to_check(engine, guard, request)):
