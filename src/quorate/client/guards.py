@@ -85,7 +85,7 @@ class ContextGuard(Guard):
         super().__init__(blocks)
         engine = blocks[0].engine
         is_own = all(block.engine is engine and block.holder.core.is_own for block in blocks)
-        self.engine = engine if is_own else None
+        self.engine: object = engine if is_own else None
 
 
 GUARD: Final[ContextVar[ContextGuard | None]] = ContextVar("quorate_guard", default=None)

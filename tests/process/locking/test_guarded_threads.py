@@ -1,0 +1,55 @@
+"""Guarded writes of the blocking client. They need real nodes, since it has threads and sockets."""
+
+import asyncio
+import contextvars
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import quorate
+from support.harness import PATIENCE
+
+pytestmark = pytest.mark.process
+
+
+def break_hold(client, hold):
+    with hold.outside():
+        client.delete(hold.path)
+    assert hold.wait_over(timeout_ms=PATIENCE * 1_000)
+
+
+def test_a_thread_is_refused_in_the_block_of_its_lost_hold_and_free_after_it(client):
+    """A thread with a copy of its context stays refused."""
+    path = client.create("/guarded-", sequential=True)
+    with pytest.raises(quorate.HoldLostMeanwhile), client.lock(f"{path}/l") as hold:
+        client.set(path, b"in time")
+        inherited = contextvars.copy_context()
+        break_hold(client, hold)
+        with pytest.raises(quorate.HoldLostBefore):
+            client.set(path, b"late")
+    with ThreadPoolExecutor(1) as pool, pytest.raises(quorate.HoldLostBefore):
+        pool.submit(inherited.run, client.set, path, b"later").result()
+    assert client.set(path, b"free").version == 2
+
+
+def test_a_blocking_client_in_a_thread_is_guarded_by_an_asyncio_lock(server, client):
+    """The thread has the context of the block."""
+    path = client.create("/guarded-", sequential=True)
+
+    def work(hold):
+        client.set(path, b"in time")
+        with hold.outside():
+            client.delete(hold.path)
+        with pytest.raises(quorate.HoldLostBefore):
+            client.set(path, b"late")
+        ended.append(True)
+
+    async def main():
+        async with quorate.connect(server.hosts) as own, own.lock(f"{path}/l") as hold:
+            await asyncio.to_thread(work, hold)
+            await hold.wait_over()
+
+    ended = []
+    with pytest.raises(quorate.HoldLostMeanwhile):
+        asyncio.run(main())
+    assert ended and client.get(path).data == b"in time"
