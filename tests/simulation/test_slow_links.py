@@ -9,7 +9,7 @@ import pytest
 
 import quorate
 from quorate.consensus.engine import Arriving, TransferLeadership
-from quorate.consensus.raft import catch_up, engine, reads, sending
+from quorate.consensus.raft import catch_up, engine, reads
 from quorate.replication import backlog, outbox
 from quorate.replication.controls import LinkClosed
 from quorate.replication.origins import AppliedBatches
@@ -75,10 +75,6 @@ def waits_for_stopped_nodes(patches):
 
 def awaits_only_linked_nodes(patches):
     patches.put(AppliedBatches, "ahead_of", lambda *_: {})
-
-
-def ignores_witnesses(patches):
-    patches.put(sending, "_given_up", lambda it: tuple((peer.node_id, 0) for peer in it.peers))
 
 
 def slow_down(cluster):
@@ -300,9 +296,8 @@ def test_the_backlog_of_a_deaf_leader_does_not_delay_the_election(size_bytes):
     story()
 
 
-@catches(ignores_witnesses)
 @in_virtual_time(nodes=2, spares=1)
-async def test_a_deaf_leader_with_a_witness_lets_its_backlog_arrive(cluster):
+async def test_a_deaf_leader_with_a_witness_is_replaced(cluster):
     """The witness is ahead of the other voter, and elects it only once that has caught up."""
     cluster.groups[1].add_witness(3)
     await asyncio.sleep(3)

@@ -155,17 +155,17 @@ def test_a_link_too_slow_for_an_election_does_not_count():
     assert "election_timeout" in health(ensemble, one)["missing_reasons"][str(other)]
 
 
-def test_a_voter_that_is_farther_away_than_the_witness_does_not_count():
-    """The leader's last entry may reach only the witness, and then nobody can be elected."""
+def test_a_voter_that_is_farther_away_than_the_witness_counts():
+    """The leader's last entry may reach only the witness, which then passes it on."""
     ensemble, leader, (one, _) = started(witnesses=[3])
     assert told(ensemble, NOTICED_US) == (1, [])
     ensemble.cluster.slow_node(one, LinkQuality((50_000, 50_000), ordered=True))
-    assert told(ensemble, NOTICED_US) == (0, [("behind_witness", one)])
+    assert told(ensemble, NOTICED_US) == (1, [])
     ensemble.hosts[leader].call(lambda server: server.control(NoteIncarnation(9, 1)))  # any entry
     ensemble.world.run(20_000)
     ensemble.cluster.isolate(leader)
     ensemble.world.run(NOTICED_US)
-    assert not ensemble.leader()
+    assert ensemble.leader() == one
 
 
 def test_the_reason_for_a_missing_link_reaches_every_node():

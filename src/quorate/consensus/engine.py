@@ -436,7 +436,6 @@ class PeerStatistics(NamedTuple):
     match_index: int
     is_active: bool  # answered within the last election timeout
     state: str  # "probe", "replicate", "snapshot", "disk"
-    sent_index: int = 0  # it has entries up to here, or they are on their way
     snapshot_offset: int = 0  # how much of the last snapshot sent it has stored
 
 

@@ -26,7 +26,7 @@ class EntryKind(IntEnum):
     NOOP = 0  # a new leadership's first entry; empty payload
     BATCH = 1  # for the state machine; encoded by replication/
     CONFIGURATION = 2  # membership; encoded by consensus/configuration.py
-    WITHHELD = 3  # a BATCH on a witness, which votes and keeps no data; empty payload
+    WITHHELD = 3  # a BATCH that a witness need not keep; empty payload
 
 
 WITHHELD_BODY = b"withheld: this node votes and keeps no data\n"

@@ -100,7 +100,7 @@ SLICE_BYTES: Final = 512 << 10
 ENTRY_WEIGHT: Final = 64
 """Bytes that each entry counts towards a slice beside its payload."""
 WITHHELD_WEIGHT: Final = 1024
-"""Log bytes that a witness counts for each entry stored without its payload."""
+"""Log bytes that a witness counts for each batch, beside any payload."""
 
 
 class Replica(Replicated):
@@ -747,9 +747,9 @@ class Replica(Replicated):
                 size = len(entry.payload)
                 self._counters.bytes_applied += size
                 self._snapshots.bytes_since_last += size
-            elif entry.kind == EntryKind.WITHHELD:
+            elif entry.kind in (_BATCH, EntryKind.WITHHELD):
                 self._is_witness = True
-                self._snapshots.bytes_since_last += WITHHELD_WEIGHT
+                self._snapshots.bytes_since_last += WITHHELD_WEIGHT + len(entry.payload)
             elif entry.kind == EntryKind.CONFIGURATION:
                 self._take_members(entry.payload)
             self.applied_index = entry.index

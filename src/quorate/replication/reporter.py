@@ -44,7 +44,6 @@ _SLOW: Final = (
     "a round trip takes too long for an election; unless the link is full, raise election_timeout"
 )
 _TRIPS: Final = 2  # must agree: one may be a pause of either process
-_TRIP_ERROR_MS: Final = 25  # times are those of ticks
 
 
 class Position(NamedTuple):
@@ -385,7 +384,6 @@ class Reporter:
         witnesses = configuration.witnesses
         is_marked = engine.epoch == self._epoch and bool(self._marks)
         stored = self._marks[0][1] if is_marked else engine.commit_index
-        answering = [peers[node] for node in witnesses if node in peers]
         voters = []
         for node in nodes:
             report = own if node == self._node_id else self._fresh(node, now_ms)
@@ -394,27 +392,10 @@ class Reporter:
                 condition = self._condition(peers.get(node), report)
                 if node in newcomers:  # these vote once they have caught up
                     condition = "" if condition == health.LAGGING else condition
-                elif not condition:
-                    if peers[node].match_index < stored:
-                        condition = health.LAGGING
-                    elif node not in witnesses and self._trails(peers[node], answering):
-                        condition = tolerance.BEHIND_WITNESS
+                elif not condition and peers[node].match_index < stored:
+                    condition = health.LAGGING
             voters.append(Voter(node, condition, _unlinked(node, report, nodes), node in witnesses))
         return Facts(self._node_id, tuple([group for group in groups if group]), tuple(voters))
-
-    def _trails(self, peer: PeerStatistics, witnesses: list[PeerStatistics]) -> bool:
-        """Whether a witness holds entries that this voter was not sent, or is nearer to us.
-
-        A witness refuses its vote to a shorter log, and cannot supply the difference.
-        """
-        heard = self._heard.get(peer.node_id)
-        trip_ms = 0 if heard is None else min(heard.trips_ms)
-        for witness in witnesses:
-            near = self._heard.get(witness.node_id)
-            is_nearer = near is not None and max(near.trips_ms) + _TRIP_ERROR_MS < trip_ms
-            if is_nearer or peer.sent_index < witness.match_index:
-                return True
-        return False
 
     def _condition(self, peer: PeerStatistics | None, report: Report | None) -> str:
         if peer is None or peer.node_id not in self._open:

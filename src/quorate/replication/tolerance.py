@@ -20,15 +20,13 @@ from typing import Final
 from quorate.replication import health
 from quorate.replication.health import ABSENT
 
-BEHIND_WITNESS: Final = "behind_witness"
 LINK: Final = "link"
 CHANGE: Final = "change"
 QUORUM: Final = "quorum"
 
 _NO_WEAKNESSES: Final = (health.LEADERLESS, health.BLOCKED, health.STUCK)  # the last is lagging
 CONDITIONS: Final = {
-    **{kind: text for kind, text in health.CONDITIONS.items() if kind not in _NO_WEAKNESSES},
-    BEHIND_WITNESS: "gets entries later than a witness, which may then refuse it its vote",
+    kind: text for kind, text in health.CONDITIONS.items() if kind not in _NO_WEAKNESSES
 }
 """Why a voter is not sound."""
 

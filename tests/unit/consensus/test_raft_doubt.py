@@ -259,7 +259,7 @@ def test_a_single_node_that_has_cut_its_growth_does_not_lead_alone() -> None:
 
 
 def waits_for_those_that_cannot_lead(patches) -> None:
-    patches.put(doubt, "is_bystander", lambda _state: False)
+    patches.put(doubt, "is_bystander", lambda *_: False)
 
 
 @pytest.mark.sampled

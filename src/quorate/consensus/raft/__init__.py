@@ -83,6 +83,6 @@ In neither
     catching up while writes go on               ``catch_up.compact``
     signs of life during a long turn             ``busy.pulses``, ``busy.on_was_busy``
     signs of life on a slow link                 ``busy.on_arriving``
-    witnesses                                    ``sending.withheld``
+    witnesses                                    ``witness``
     failover when a connection closes            ``election.on_leader_closed``
 """

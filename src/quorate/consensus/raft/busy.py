@@ -10,8 +10,7 @@ Between long turns the node does read. So a silence is no longer excused once it
 
 On a slow link, heartbeats wait behind the leader's entries, and answers behind a follower's
 batches. So the data that arrives counts as a pulse. Its sender may have given up its role since;
-then it names the receiver in ``Effects.silent_peers``, and its driver discards the rest. A leader
-with a witness does not (``sending.py``).
+then it names the receiver in ``Effects.silent_peers``, and its driver discards the rest.
 """
 
 from typing import Final

@@ -9,13 +9,13 @@ its own included, is marked as in doubt. A candidate wins
 
 * with a majority of unmarked votes. Each of them would also have been granted with the whole log,
   so Raft's argument holds (§5.4.1); or
-* with a majority of any votes, if every voter with data has granted its vote, or is under repair
+* with a majority of any votes, if every voter has granted its vote, or is under repair
   and has no better log. The candidate then has the best log. A committed entry was on a majority,
   so it is lost only if all those copies are damaged.
 
 The second rule lets a cluster start after all nodes were torn at once, and a single node too.
-Witnesses need not agree: an entry that only a witness still has cannot be restored. The new voters
-of a planned change must, because the cut may have held the entry that made them voters.
+A witness stands aside if it cannot supply what the candidate lacks. The new voters of a planned
+change must agree too, because the cut may have held the entry that made them voters.
 
 The doubt ends when the node is elected, or holds a leader's log as after a repair (``repair.py``).
 """
@@ -23,7 +23,7 @@ The doubt ends when the node is elected, or holds a leader's log as after a repa
 from collections.abc import Mapping
 
 from quorate.consensus.quorum import VoteResult
-from quorate.consensus.raft import repair
+from quorate.consensus.raft import repair, witness
 from quorate.consensus.raft.state import RaftState
 
 
@@ -43,17 +43,16 @@ def is_decisive(state: RaftState, votes: Mapping[int, bool]) -> bool:
 
 
 def have_all_answered(state: RaftState, votes: Mapping[int, bool]) -> bool:
-    """Whether every present or planned voter with data has granted its vote, or stands aside."""
+    """Whether every present or planned voter has granted its vote, or stands aside."""
     configuration, in_doubt = state.configuration, state.campaign.in_doubt
     voters = (*configuration.voters, *configuration.outgoing, *configuration.next_voters)
-    return all(
-        votes.get(voter) or voter in in_doubt or voter in configuration.witnesses
-        for voter in voters
-    )
+    return all(votes.get(voter) or voter in in_doubt for voter in voters)
 
 
-def is_bystander(state: RaftState) -> bool:
-    """Whether this node's log makes it no voter. It cannot lead, so nobody may wait for it."""
+def is_bystander(state: RaftState, last_index: int) -> bool:
+    """Whether this node cannot lead in place of a candidate, so that nobody may wait for it."""
+    if witness.is_witness(state) and not witness.can_supply(state, last_index):
+        return True
     return not any(each.is_voter(state.node_id) for each in state.possible_configurations())
 
 

@@ -34,12 +34,15 @@ def may_campaign(state: RaftState) -> bool:
     """Whether this node may ask for votes.
 
     A voter of the committed configuration may, even when the one in force excludes it (dissertation
-    §4.2.2): otherwise a removal that never commits could leave no eligible leader. Witnesses have
-    no data and never campaign, nor does a node that was notified of its removal.
+    §4.2.2): otherwise a removal that never commits could leave no eligible leader. A witness
+    campaigns only as a stand-in, and a node that was notified of its removal never does.
     """
     if state.installing is not None or state.is_told_removed or state.repair is not None:
         return False  # the log is about to be replaced, outdated, or damaged
-    return any(each.may_lead(state.node_id) for each in state.possible_configurations())
+    node, configurations = state.node_id, state.possible_configurations()
+    if state.timer.is_needed:
+        return any(each.is_voter(node) for each in configurations)
+    return any(each.may_lead(node) for each in configurations)
 
 
 def on_election_timeout(state: RaftState) -> None:

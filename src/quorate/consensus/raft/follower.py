@@ -43,6 +43,7 @@ def hear_leader(state: RaftState, sender: int) -> None:
                 f"(Election Safety), as seen by node {state.node_id}"
             )
         state.become_follower(state.term, sender)
+        state.timer.is_needed = False
     timer = state.timer
     timer.fast_retries_left = 0
     timer.is_fresh = timer.is_leader_gone = False
@@ -70,7 +71,7 @@ def on_append(state: RaftState, sender: int, message: Append) -> None:
         if is_searching or space.may_ask_for_more(state):
             _reject(state, sender, previous)
         return
-    if state.disk.is_full:
+    if space.is_full(state):
         fitting = space.storable_count(state, entries)
         last -= len(entries) - fitting
         entries = entries[:fitting]

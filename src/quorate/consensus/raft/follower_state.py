@@ -22,6 +22,7 @@ class ElectionTimer:
 
     heard_leader_ms: int
     is_leader_gone: bool = False  # the leader's connection was closed
+    is_needed: bool = False  # this witness has refused a candidate whose log it can complete
     is_fresh: bool = True  # no leader was heard since start-up
     timeout_ms: int = 0
     deadline_ms: int = 0

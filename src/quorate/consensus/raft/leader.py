@@ -11,7 +11,7 @@ Invariants:
 
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, SNAPSHOT, Progress
-from quorate.consensus.raft import log_paging, membership, sending, snapshots, transfer
+from quorate.consensus.raft import log_paging, membership, sending, snapshots, transfer, witness
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import AppendReply, InstallReply
 from quorate.consensus.raft.state import RaftState
@@ -20,6 +20,8 @@ from quorate.consensus.raft.state import RaftState
 def become_leader(state: RaftState) -> None:
     """An election is won: set up progress and append the term's first entry (§8)."""
     leading = state.become_leader()
+    if witness.is_witness(state):
+        transfer.begin_standing_in(state, leading)
     membership.take_over(state, leading)
     append_first_entry(state, leading)
 
@@ -116,7 +118,7 @@ def advance_commit(state: RaftState, leading: LeaderState) -> None:
     """Commit what a quorum has on disk, if it is of our own term (§5.3, §5.4.2)."""
     index = min(state.quorum.committed(leading.matches), state.log.last_index)
     # In a leader's log exactly the entries from term_start_index on are of its own term.
-    if index <= state.commit_index or index < leading.term_start_index:
+    if index <= state.commit_index or index < leading.term_start_index or leading.is_stand_in:
         return
     state.commit_index = index
     leading.is_term_committed = True

@@ -118,6 +118,9 @@ class LeaderState:
     def __init__(self, term_start_index: int, heartbeat_deadline_ms: int, lease: Lease) -> None:
         self.term_start_index = term_start_index  # of the first entry of this term
         self.is_term_committed = False
+        self.is_stand_in = False  # a witness, which leads only to pass on its log (``witness.py``)
+        self.kept_after = 0  # a stand-in has no payloads up to here
+        self.stands_in_until_ms = 0
 
         self.progress: dict[int, Progress] = {}
         self.peers: list[Progress] = []  # the same, by node id

@@ -11,9 +11,9 @@ Cost sketch: one proposal = one Append per member, one acknowledgement each, one
 """
 
 from quorate.consensus.engine import NO_LEADER, DeferCommits, LogRead
-from quorate.consensus.entry import Entry, EntryKind
+from quorate.consensus.entry import Entry
 from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress
-from quorate.consensus.raft import forgetting, log_paging, reads, snapshots, transfer
+from quorate.consensus.raft import forgetting, log_paging, reads, snapshots, transfer, witness
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import (
     Append,
@@ -68,18 +68,8 @@ def check_quorum(state: RaftState, leading: LeaderState) -> None:
     heard_ms = state.quorum.committed(actives)
     if state.now_ms - heard_ms >= state.settings.election_timeout_ms:
         state.ignore("stepped down: no majority answers")
-        state.out.silent_peers += _given_up(leading)
+        state.out.silent_peers += tuple((peer.node_id, peer.match_index) for peer in leading.peers)
         state.become_follower(state.term, NO_LEADER, "no majority answers")
-
-
-def _given_up(leading: LeaderState) -> tuple[tuple[int, int], ...]:
-    """The members whose queued entries may be discarded, each with its match index.
-
-    A witness gets entries without payloads, so at once. It votes only for a node that has them too.
-    """
-    if any(peer.is_witness for peer in leading.peers):
-        return ()
-    return tuple((peer.node_id, peer.match_index) for peer in leading.peers)
 
 
 # ---- sending -----------------------------------------------------------------------------------
@@ -102,14 +92,19 @@ def flush(state: RaftState, leading: LeaderState) -> None:
         heartbeat = Heartbeat(state.term, commit, state.round)
         for peer in leading.peers:
             peer.sent_commit = commit
-            out.append((peer.node_id, heartbeat))
+            if peer.is_witness:
+                told = witness.commit_told(state, leading, peer.node_id)
+                out.append((peer.node_id, Heartbeat(state.term, told, state.round)))
+            else:
+                out.append((peer.node_id, heartbeat))
         if leading.transfer.is_resigned:
             transfer.resign(state, leading)
         return
     for peer in leading.peers:
         if peer.sent_commit < commit and peer.state is REPLICATE and peer.wants_commits:
             peer.sent_commit = commit
-            out.append((peer.node_id, Heartbeat(state.term, commit, 0)))
+            told = witness.commit_told(state, leading, peer.node_id) if peer.is_witness else commit
+            out.append((peer.node_id, Heartbeat(state.term, told, 0)))
 
 
 def is_quiet(state: RaftState, leading: LeaderState) -> bool:
@@ -140,25 +135,29 @@ def replicate(state: RaftState, leading: LeaderState, peer: Progress) -> None:
             send_append(state, leading, peer)
         return
     settings = state.settings
-    last = witness_bound(state) if peer.is_witness else state.log.last_index
+    last = state.log.last_index
     while (
         peer.state is REPLICATE
         and peer.next_index <= last
         and peer.has_capacity(settings.inflight_bytes_max, settings.inflight_messages_max)
     ):
-        send_append(state, leading, peer)
+        if not send_append(state, leading, peer):
+            break
 
 
 def send_append(
     state: RaftState, leading: LeaderState, peer: Progress, *, with_entries: bool = True
-) -> None:
+) -> bool:
     """Send one Append that starts at the member's next index; a snapshot if it is compacted.
 
     Members at the same index get the very same object within a turn, so that it need be built
-    (and, by a driver that notices, encoded) only once.
+    (and, by a driver that notices, encoded) only once. False: a stand-in lacks the data that
+    this member needs.
     """
     log = state.log
     previous = peer.next_index - 1
+    if leading.is_stand_in and _lacks_data_for(state, leading, peer):
+        return False
     previous_term = log.epoch_at(previous)
     if previous_term is None:
         assert previous < log.base_index, "next is never beyond the end of our log"
@@ -166,7 +165,7 @@ def send_append(
             snapshots.begin_sending(state, leading, peer)
         else:
             log_paging.begin_sending(state, leading, peer)
-        return
+        return True
     shared = leading.shared_append
     is_shared = with_entries and not peer.is_witness
     if is_shared and shared is not None and shared[0].prev_index == previous:
@@ -176,36 +175,27 @@ def send_append(
         size = 0
         if with_entries and previous < log.last_index:
             entries, size = log.slice(previous + 1, state.settings.append_bytes_max)
-            if peer.is_witness:
-                entries, size = withheld(entries, witness_bound(state)), 0
         append = Append(state.term, previous, previous_term, state.commit_index, entries)
         if is_shared:
             leading.shared_append = (append, size)
+        elif peer.is_witness:
+            append = _for_witness(state, leading, peer.node_id, append)
     state.out.messages.append((peer.node_id, append))
     if peer.state is REPLICATE:
-        peer.sent_commit = append.commit_index
+        peer.sent_commit = state.commit_index
         if append.entries:
             peer.sent(append.entries[-1].index, size)
+    return True
 
 
-def withheld(entries: list[Entry], last_index: int) -> list[Entry]:
-    """The entries up to ``last_index`` as sent to a witness: batches lose their payload."""
-    return [
-        Entry(entry.index, entry.epoch, EntryKind.WITHHELD, b"")
-        if entry.kind == EntryKind.BATCH
-        else entry
-        for entry in entries
-        if entry.index <= last_index
-    ]
+def _lacks_data_for(state: RaftState, leading: LeaderState, peer: Progress) -> bool:
+    return not peer.is_witness and peer.next_index <= max(leading.kept_after, state.log.base_index)
 
 
-def witness_bound(state: RaftState) -> int:
-    """The last index that may be sent to a witness: the leader's durable index.
-
-    A witness holding the only copy of an entry would refuse its vote to every possible leader, yet
-    could not supply the entry.
-    """
-    return state.disk.durable_index
+def _for_witness(state: RaftState, leading: LeaderState, node: int, append: Append) -> Append:
+    entries = witness.withheld(append.entries, witness.safe_index(state, leading))
+    commit = witness.commit_told(state, leading, node)
+    return Append(append.term, append.prev_index, append.prev_term, commit, entries)
 
 
 def on_log_read(state: RaftState, event: LogRead) -> None:
@@ -217,7 +207,7 @@ def on_log_read(state: RaftState, event: LogRead) -> None:
     append = log_paging.on_read(state, leading, event)
     if append is not None:
         if leading.progress[event.peer].is_witness:
-            append.entries[:] = withheld(append.entries, witness_bound(state))
+            append = _for_witness(state, leading, event.peer, append)
         state.out.messages.append((event.peer, append))
 
 

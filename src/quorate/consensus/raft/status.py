@@ -5,7 +5,6 @@ engine depends on them.
 """
 
 from quorate.consensus.engine import EngineStatistics, MembershipStatistics, PeerStatistics
-from quorate.consensus.progress import REPLICATE
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState, Role
 
@@ -40,7 +39,6 @@ def _peers(state: RaftState, leading: LeaderState) -> tuple[PeerStatistics, ...]
             match_index=peer.match_index,
             is_active=leading.actives[peer.node_id] > active_since,
             state=peer.state.value,
-            sent_index=peer.next_index - 1 if peer.state is REPLICATE else peer.match_index,
             snapshot_offset=peer.snapshot_offset,
         )
         for peer in leading.peers

@@ -8,6 +8,7 @@ A leader starts one on its own when
     * a voter of higher priority has been active and caught up for an election timeout
     * its own disk has stalled for an election timeout while the others made progress
     * its own disk is full (``space.py``)
+    * it is a witness, and a voter with data has its whole log (``witness.py``)
     * its removal is committed (§4.2.2): then it steps down even if the transfer fails
 
 Invariants:
@@ -18,13 +19,16 @@ Invariants:
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.progress import PROBE, REPLICATE, Progress
-from quorate.consensus.raft import space
+from quorate.consensus.raft import space, witness
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import TimeoutNow
 from quorate.consensus.raft.state import RaftState
 
 RETRY_TIMEOUTS = 10
 """Election timeouts between a failed transfer and the next automatic one."""
+
+STAND_IN_TIMEOUTS = 10
+"""Election timeouts after which a stand-in steps down, since another node may reach more voters."""
 
 DOUBLINGS_MAX = 7
 """Of that time, for transfers by priority. Each attempt pauses writes and restarts the sessions'
@@ -139,8 +143,29 @@ def _resign_after_this_turn(leading: LeaderState) -> None:
 def resign(state: RaftState, leading: LeaderState) -> None:
     """Step down, now that the final heartbeats are queued."""
     assert leading.transfer.is_resigned, "the leader has not resigned"
-    state.ignore("stepped down: removed from the cluster")
-    state.become_follower(state.term, NO_LEADER, "removed from the cluster")
+    cause = "a witness only stands in" if leading.is_stand_in else "removed from the cluster"
+    state.ignore(f"stepped down: {cause}")
+    state.become_follower(state.term, NO_LEADER, cause)
+
+
+# ---- a witness that stands in ------------------------------------------------------------------
+
+
+def begin_standing_in(state: RaftState, leading: LeaderState) -> None:
+    """This witness was elected: it leads until a successor has its log."""
+    state.timer.is_needed = False
+    leading.is_stand_in, leading.kept_after = True, witness.kept_after(state)
+    length_ms = STAND_IN_TIMEOUTS * state.settings.election_timeout_ms
+    leading.stands_in_until_ms = state.now_ms + length_ms
+
+
+def _end_standing_in(state: RaftState, leading: LeaderState) -> None:
+    target = best_successor(state, leading)
+    if target != NO_LEADER and leading.progress[target].match_index == state.log.last_index:
+        leading.transfer.is_resigning = True
+        _begin(state, leading, target)
+    elif state.now_ms >= leading.stands_in_until_ms:
+        _resign_after_this_turn(leading)
 
 
 # ---- automatic transfers -----------------------------------------------------------------------
@@ -152,7 +177,9 @@ def on_tick(state: RaftState, leading: LeaderState) -> None:
         if state.now_ms >= leading.transfer.deadline_ms:
             abort_transfer(state, leading)
         return
-    if state.disk.is_full:
+    if leading.is_stand_in:
+        _end_standing_in(state, leading)
+    elif state.disk.is_full:
         _transfer_for_full_disk(state, leading)
     elif is_disk_stalled(state, leading):
         state.ignore("handed over: our disk stands still")

@@ -10,7 +10,7 @@ Invariants:
 """
 
 from quorate.consensus.engine import NO_LEADER
-from quorate.consensus.raft import doubt, forgetting, membership, timers
+from quorate.consensus.raft import doubt, forgetting, membership, timers, witness
 from quorate.consensus.raft.messages import VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.raft.timers import has_live_leader
@@ -37,6 +37,7 @@ def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None
     elif message.is_pre_vote:
         granted = message.term > state.term and is_log_acceptable(state, message)
         _answer(state, sender, message, granted=granted)
+        _maybe_stand_in(state, message)
         if granted and state.role is Role.PRE_CANDIDATE and state.timer.fast_retries_left:
             _maybe_yield(state, sender, message)
     else:
@@ -46,6 +47,15 @@ def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None
         if granted:
             grant_vote(state, sender)
         _answer(state, sender, message, granted=granted)
+
+
+def _maybe_stand_in(state: RaftState, message: VoteRequest) -> None:
+    """Campaign if this witness keeps what the candidate lacks: no other node may have it."""
+    if state.timer.is_needed or is_log_acceptable(state, message):
+        return
+    if witness.can_supply(state, message.last_index):
+        state.timer.is_needed = True
+        timers.begin_fast_retries(state, "a candidate lacks entries that this witness keeps")
 
 
 def _maybe_yield(state: RaftState, sender: int, message: VoteRequest) -> None:
@@ -86,6 +96,6 @@ def _answer(state: RaftState, sender: int, message: VoteRequest, *, granted: boo
     elif state.repair is not None:
         is_in_doubt = is_log_acceptable(state, message)
     else:
-        is_in_doubt = doubt.is_bystander(state)
+        is_in_doubt = doubt.is_bystander(state, message.last_index)
     reply = VoteReply(state.term, message.term, message.is_pre_vote, granted, is_in_doubt)
     state.send(sender, reply)

@@ -22,7 +22,6 @@ const FAULTS = { // by kind of weakness or ill health
   lagging: "behind",
   stuck: "stuck",
   blocked: "cannot commit",
-  behind_witness: "behind the witness",
   unreported: "no report",
   link: "link missing",
 };

@@ -227,10 +227,12 @@ class MembershipChecker:
 
     @safety("dissertation §4.2.2")
     def leaders_are_voters_with_data(self, node_id: int, news: Leadership) -> str | None:
-        """A leader is a voter that keeps data, in its current or a committed configuration."""
+        """A leader is a voter in its current or a committed configuration; no witness serves."""
         places = self._logs[node_id]
         recent = [places[-1][1], *(each for index, each in places if index <= self._delivered)]
         if any(each.may_lead(node_id) for each in recent):
+            return None
+        if not news.established and any(each.is_voter(node_id) for each in recent):
             return None
         return f"{news}: node {node_id} is not a voter in {recent[0].describe()}"
 

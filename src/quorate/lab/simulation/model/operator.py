@@ -190,7 +190,4 @@ class Operator:
         lost = [node for node in voters if node == also or hosts[node].is_harmed]
         if not voters or not lost:
             return True
-        # A witness keeps no data, and refuses its vote if only a lost disk had its last entry. So
-        # the intact full voters must be a majority by themselves.
-        witnesses = sum(self._witnesses.get(node, False) for node in voters)
-        return len(voters) - witnesses - len(lost) > len(voters) // 2
+        return len(voters) - len(lost) > len(voters) // 2
