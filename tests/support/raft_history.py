@@ -70,7 +70,8 @@ class ClusterHistory:
         for index in sorted(self._committed):
             if index <= view.base_index or self._committed_in[index] >= view.term:
                 continue
-            if view.entry(index) != self._committed[index]:
+            held = view.entry(index)
+            if held is None or not is_same(held, self._committed[index]):
                 detail = f"lacks {self._committed[index]}, has {view.entry(index)}"
                 raise _broken("Leader Completeness", view, detail)
 

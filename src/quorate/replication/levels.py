@@ -6,7 +6,7 @@ A cluster serves below that level while it has a node of 0.3.0, or while a setti
 from typing import Final
 
 LEVEL_WITH_GUARDS: Final = 4
-"""From this level on, any write may depend on a hold."""
+"""From this level on, a pin lasts until its write is over."""
 
 LEVEL_WITH_BROKEN_HOLDS: Final = 4
 """From this level on, a lock stays closed after somebody has deleted its holder's znode."""
@@ -16,6 +16,3 @@ LEVEL_WITH_LOST_REPLICAS: Final = 4
 
 LEVEL_WITH_SESSION_LEASES: Final = 4
 """From this level on, a lease of a shipped class may last as long as its caller's session."""
-
-LEVEL_WITH_UNDO: Final = 4
-"""From this level on, the nodes tell quorate's own records from other znodes."""

@@ -7,8 +7,8 @@ entry times and through *notes*, control entries that the leader proposes:
 
 The *feature level* gates the semantics of entries: apply code tests ``level >= N``, never its
 release or a setting (docs/internals/wal-format.md). A log begins at level 0, and a leader raises it
-to ``LEVEL_MIN`` before it proposes any other batch. The time is monotonic (``log_clock.py``), and
-the date is the time plus ``offset_ms``.
+to ``LEVEL_MIN`` or more before it proposes any other batch. The time is monotonic
+(``log_clock.py``), and the date is the time plus ``offset_ms``.
 
 After a backward correction of less than a minute, the date is frozen until the true date catches
 up, so that timestamps stay ordered. A larger correction steps it back, to avoid a freeze of hours.

@@ -11,7 +11,8 @@ All numbers are 64 bits, and ``~`` makes them negative, unlike the session ids t
 there is no cap (``member_caps.py``) and the level is not held back.
 
 The leader raises the feature level to ``LEVEL_MIN`` without a poll, since no older node is let in.
-It raises it further once every member has recently reported support for that (an absent node might
+An empty log begins at the leader's own level, so that a new cluster's first write has every rule.
+It raises the level further once every member has recently reported support for that (an absent node might
 return with an older release), and it corrects the date (``log_clock.py``).
 
 This is soft state of one node. A note takes effect when it is applied (``log_state.py``).
@@ -199,7 +200,8 @@ class Timekeeper:
             return b""
         if state.level < LEVEL_MIN <= self._level_max:
             self._is_noted = True
-            return level_note(LEVEL_MIN, self._release)
+            level = LEVEL_MIN if state.time_ms else max(LEVEL_MIN, self.level_offered)
+            return level_note(level, self._release)
         if clock.now_ms < self._note_due_ms:
             return b""
         self._note_due_ms = clock.now_ms + ASK_EVERY_MS

@@ -174,9 +174,10 @@ def test_a_witness_that_keeps_nothing_never_campaigns() -> None:
     cluster.start(2)
     cluster.run(5000)
     assert cluster.leader() == 2, "but it votes"
+    term = cluster.nodes[2].state.term
     cluster.transfer(2, 3)
     cluster.run(100)
-    assert cluster.leader() == 2
+    assert (cluster.leader(), cluster.nodes[2].state.term) == (2, term)
 
 
 def sends_a_witness_the_whole_snapshot(patches: Patches) -> None:

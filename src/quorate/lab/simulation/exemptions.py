@@ -32,7 +32,6 @@ class Exemption(Enum):
     EARLY_CLONE = "a clone of a running node reaches no peer that lacks a link from the original"
     DRIFTING_CLOCKS = "a duration on the log's time may be short by the drift of a clock"
     WRONG_DATES = "a job may run early or twice while the nodes' clocks are set wrong"
-    DESTROYED_RECORD = "a job may run twice after an operator has changed its record"
     UNFLUSHED_UPDATES = "a seal cannot know of a replica that has never reached the nodes"
     EXTENDED_DEADLINES = "a fault extends the time in which a lock must pass on"
     REPEATED_PAGES = "a leader that reads its log from disk may repeat a chunk with each probe"

@@ -274,7 +274,9 @@ class EngineChecker:
         """An entry committed in an epoch is in the logs of the leaders of all later epochs."""
         log = self.logs[node_id]
         for index in range(log.base + 1, self.delivered_last + 1):
-            if self._committed_in[index] < epoch and log.at(index) != self.delivered[index]:
+            if self._committed_in[index] >= epoch:
+                continue
+            if (held := log.at(index)) is None or not is_same(held, self.delivered[index]):
                 return Finding(
                     f"node {node_id} leads epoch {epoch}, but lacks the committed entry {index}",
                     entries=[index],
