@@ -37,7 +37,7 @@ def operator(node):
     """A superuser's client inside the grant, which is empty at first."""
     with quorate.connect_sync(node.server + TOP, auth=OPERATOR) as client:
         for name in client.children("/"):
-            client.delete(f"/{name}", recursive=True, missing_ok=True)
+            client.delete(f"/{name}", recursive=True, force=True, missing_ok=True)
         yield client
 
 

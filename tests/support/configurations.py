@@ -214,7 +214,7 @@ class Relayed(Configuration):
         with quorate.connect_sync(self.servers, auth=OPERATOR) as client:
             for name in client.children("/"):
                 if not name.startswith(("zookeeper", "test-")):
-                    client.delete(f"/{name}", recursive=True, missing_ok=True)
+                    client.delete(f"/{name}", recursive=True, force=True, missing_ok=True)
 
 
 EVERYWHERE = {"plain": Plain, "secured": Secured, "moved": Moved}

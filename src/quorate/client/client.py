@@ -41,7 +41,7 @@ from quorate.client.guards import GUARD
 from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.jobs.schedule import schedule_of
 from quorate.client.naming import keyed
-from quorate.client.placement import Groups, groups_of, in_turns, within_shard
+from quorate.client.placement import Groups, groups_of, within_shard
 from quorate.client.races import Races
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.cache import Cache
@@ -56,6 +56,7 @@ from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members
 from quorate.client.recipes.objects import Handle, ObjectLink
 from quorate.client.recipes.setting import Setting
+from quorate.client.recipes.subtree import Subtree
 from quorate.client.recipes.update import Updater
 from quorate.client.run import Run
 from quorate.client.snapshot import Snapshot
@@ -72,7 +73,7 @@ from quorate.client.values import (
     inherits,
 )
 from quorate.client.watch import States, Watch
-from quorate.errors import DidNotHappen, QuorateError
+from quorate.errors import DidNotHappen, QuorateError, UsageError
 from quorate.late_imports import late_import
 from quorate.objects import Shared
 from quorate.protocol.groups import SPREAD
@@ -514,6 +515,7 @@ class Client:
         version: int | None = None,
         if_unchanged: Znode | Stat | None = None,
         recursive: bool = False,
+        force: bool = False,
         missing_ok: bool = False,
         timeout_ms: Duration | None = None,
     ) -> None:
@@ -524,19 +526,22 @@ class Client:
             version: delete only this version.
             if_unchanged: as for ``set``; also checked before each descendant is deleted.
             recursive: delete its descendants first; not atomic.
+            force: with ``recursive``, also delete other sessions' ephemeral znodes, and end holds.
             missing_ok: do not raise ``NoNode``.
             timeout_ms: raise ``TimedOut`` after this long.
 
         Raises:
             NoNode: there is no such znode.
             BadVersion: it has another version, or has changed.
-            NotEmpty: it has children; with ``recursive``, others went on creating them for
-                ``request_timeout_ms``.
+            NotEmpty: it has children. With ``recursive``: the subtree has holds or other sessions'
+                ephemeral znodes, or others went on creating children for ``request_timeout_ms``.
             Unsupported: the service does not know ``if_unchanged``.
         """
         due_ms = self._due(timeout_ms)
         wire_path = encode_path(path, self._root)
         condition = None if if_unchanged is None else condition_of(wire_path, path, if_unchanged)
+        if force and not recursive:
+            raise UsageError(f"delete {shown_path(path)}: force=True needs recursive=True")
         has_started, races = False, None
         try:
             while True:
@@ -551,7 +556,8 @@ class Client:
                     if not recursive or (races is not None and races.is_over()):
                         raise
                     races = races or Races(self._engine, due_ms)  # the first pass is no race
-                answers = await self._delete_below(path, condition, due_ms)
+                below = Subtree(self, self._engine, self._root, path, condition, due_ms)
+                answers = await below.clear(force=force)
                 has_started |= not all(isinstance(each, DidNotHappen) for each in answers)
                 _raise_unless_race(answers)
         except NoNode:
@@ -574,24 +580,6 @@ class Client:
 
         with suppress(QuorateError):  # the delete has happened, and the owner's next move does this
             await self._call(unpinning(wire_path, path), self._left(due_ms))
-
-    async def _delete_below(
-        self, path: str, condition: requests.Request[None] | None, due_ms: int | None
-    ) -> list[Any]:
-        """Delete a znode's descendants, deepest first; return the outcome for each."""
-        try:
-            below = await self.descendants(path, timeout_ms=self._left(due_ms))
-        except NoNode:
-            return []
-        asked: list[requests.Request[Any]]
-        paths = {encode_path(each, self._root): each for each in reversed(below)}
-        asked = [requests.delete(wire_path, each, None) for wire_path, each in paths.items()]
-        if condition is not None:  # the znode may have been recreated before the listing
-            asked = [conditional(each, condition) for each in asked]
-        answers: list[Any] = []
-        for turn in in_turns(self._engine.router, list(paths)):
-            answers += await self._call_all(asked[turn], due_ms)
-        return answers
 
     def transaction(
         self, *, under: Hold | None = None, timeout_ms: Duration | None = None

@@ -12,8 +12,8 @@ there is no cap (``member_caps.py``) and the level is not held back.
 
 The leader raises the feature level to ``LEVEL_MIN`` without a poll, since no older node is let in.
 An empty log begins at the leader's own level, so that a new cluster's first write has every rule.
-It raises the level further once every member has recently reported support for that (an absent node might
-return with an older release), and it corrects the date (``log_clock.py``).
+It raises the level further once every member has recently reported support for that (an absent
+node might return with an older release), and it corrects the date (``log_clock.py``).
 
 This is soft state of one node. A note takes effect when it is applied (``log_state.py``).
 

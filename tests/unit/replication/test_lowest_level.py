@@ -7,7 +7,7 @@ from quorate.consensus.entry import EntryKind
 from quorate.protocol import zookeeper_client as wire
 from quorate.replication import replica as replica_module
 from quorate.replication.batch import encode_note, note_in
-from quorate.replication.log_state import LEVEL_MIN, level_note
+from quorate.replication.log_state import LEVEL_MAX, LEVEL_MIN, level_note
 from quorate.replication.snapshots import split_header
 from quorate.replication.timekeeper import Timekeeper
 from support.fake_engine import Bench
@@ -34,6 +34,7 @@ def waits_for_a_tick(patches):
 def test_the_note_comes_once_and_before_a_batch_that_has_waited(level):
     """The batch would be applied by the rules of the old level."""
     bench = Bench(level=level)
+    bench.replica.log_state.time_ms = 1  # the log is not empty
     bench.replica.submit(b"early")
     bench.lead(1, established=True)
     bench.replica.tick(10, WALL_MS)
@@ -55,7 +56,7 @@ def test_a_node_that_has_applied_batches_below_it_takes_a_snapshot(has_old_batch
 
 
 def test_a_new_cluster_begins_with_the_note():
-    """Its first write is applied at that level."""
+    """Its first write is applied at the highest level."""
     entries = []
 
     def collect(turn):
@@ -67,7 +68,7 @@ def test_a_new_cluster_begins_with_the_note():
     first, *others = sorted(
         {(it.index, it.payload) for it in entries if it.kind == EntryKind.BATCH}
     )
-    assert note_in(first[1]) == FIRST_NOTE
+    assert note_in(first[1]) == level_note(LEVEL_MAX, "")
     assert others
 
 

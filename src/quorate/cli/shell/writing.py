@@ -84,14 +84,17 @@ def set_(shell: Shell, version: int | None, path: str, data: str) -> None:
 
 @click.command("rm")
 @click.option("-r", "recursive", is_flag=True, help="Delete descendants too.")
+@click.option("--force", is_flag=True, help="With -r: also delete ephemeral znodes, and end holds.")
 @_VERSION
 @click.argument("paths", nargs=-1, required=True)
 @click.pass_obj
-def rm(shell: Shell, recursive: bool, version: int | None, paths: tuple[str, ...]) -> None:
+def rm(
+    shell: Shell, recursive: bool, force: bool, version: int | None, paths: tuple[str, ...]
+) -> None:
     """Delete znodes."""
     for path in paths:
         place = shell.path(path)
-        shell.client.delete(place, version=version, recursive=recursive)
+        shell.client.delete(place, version=version, recursive=recursive, force=force)
         shell.answer("", path=place)
 
 

@@ -1,0 +1,117 @@
+"""A recursive delete spares a subtree that is in use, and ``force`` gives no lock two holders."""
+
+import asyncio
+
+import pytest
+
+import quorate
+from quorate.client.recipes.subtree import Subtree
+from quorate.objects.classes import register
+from quorate.objects.shipped import Queue, Semaphore
+from support.mutants import catches
+from support.virtual_time import in_virtual_time
+
+OBJECTS = tuple(map(register, (Queue, Semaphore)))
+
+
+async def register_a_member(ann, bob):
+    await ann.create("/app/web", ephemeral=True)
+
+
+async def hold_a_lock(ann, bob):
+    await ann.lock("/app/lock").acquire()
+
+
+async def hold_a_lock_in_the_same_client(ann, bob):
+    await bob.lock("/app/lock").acquire()
+
+
+async def take_a_permit(ann, bob):
+    await ann.object("/app/pool", Semaphore).acquire()
+
+
+async def lease_a_permit(ann, bob):
+    await ann.object("/app/pool", Semaphore).acquire(lease_ms=600_000)
+
+
+async def take_a_job(ann, bob):
+    await ann.object("/app/mail", Queue).put(b"hello")
+    await ann.object("/app/mail", Queue).take(lease_ms=600_000)
+
+
+uses = pytest.mark.parametrize(
+    "use",
+    [
+        register_a_member,
+        hold_a_lock,
+        hold_a_lock_in_the_same_client,
+        take_a_permit,
+        lease_a_permit,
+        take_a_job,
+    ],
+)
+
+
+def looks_at_nothing(patches):
+    async def no_stats(self, paths):
+        return {}
+
+    patches.put(Subtree, "_stats", no_stats)
+
+
+@uses
+@catches(looks_at_nothing)
+@in_virtual_time(objects=OBJECTS)
+async def test_a_subtree_in_use_is_refused_whole_and_goes_by_force(ann, bob, use):
+    """The error names the znode and the remedy."""
+    await bob.create("/app/z/config", b"1", make_parents=True)
+    await use(ann, bob)
+    await bob.sync()
+    before = await bob.descendants("/app")
+    with pytest.raises(quorate.NotEmpty) as refusal:
+        await bob.delete("/app", recursive=True)
+    assert await bob.descendants("/app") == before
+    assert "force=True" in str(refusal.value)
+    assert refusal.value.path in before
+    await bob.delete("/app", recursive=True, force=True)
+    assert await bob.exists("/app") is None
+
+
+@in_virtual_time(objects=OBJECTS)
+async def test_what_nobody_else_relies_on_needs_no_force(ann, bob):
+    """The caller's own ephemeral znodes, idle objects, and the path of a free lock."""
+    await bob.create("/app/own", ephemeral=True, make_parents=True)
+    await bob.create("/app/brief", ttl_ms=600_000)
+    await ann.object("/app/mail", Queue).put(b"hello")
+    await (await ann.lock("/app/lock").acquire()).release()
+    await bob.delete("/app", recursive=True)
+    assert await bob.exists("/app") is None
+
+
+@in_virtual_time()
+async def test_a_forced_delete_returns_only_when_the_holder_has_left(ann, bob):
+    """Its block takes a second to clean up."""
+    entered, steps = asyncio.Event(), []
+
+    async def work():
+        async with ann.lock("/app/lock"):
+            entered.set()
+            try:
+                await asyncio.sleep(3600)
+            finally:
+                await asyncio.sleep(1)
+                steps.append("left")
+
+    holder = asyncio.ensure_future(work())
+    await entered.wait()
+    await bob.delete("/app", recursive=True, force=True)
+    assert steps == ["left"]
+    with pytest.raises(quorate.HoldLost):
+        await holder
+
+
+@in_virtual_time()
+async def test_force_alone_is_refused(ann):
+    """It would do nothing."""
+    with pytest.raises(quorate.UsageError, match="recursive=True"):
+        await ann.delete("/app", force=True)
