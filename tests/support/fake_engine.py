@@ -32,6 +32,9 @@ class FakeEngine:
     def is_established(self):
         return True
 
+    def is_held_back(self):
+        return False
+
     def encode(self, message):
         return repr(message).encode()
 

@@ -502,6 +502,9 @@ class Engine(Protocol):
     def is_established(self) -> bool:
         """Whether leadership is established now, after the events since the last ``take``."""
 
+    def is_held_back(self) -> bool:
+        """Whether this leader should propose no batch for now, to bound what witnesses keep."""
+
     def encode(self, message: Message) -> bytes:
         """Turn one of this engine's messages into bytes for the wire."""
 

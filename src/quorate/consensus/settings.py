@@ -39,12 +39,11 @@ class EngineSettings:
         log_memory_bytes: maximum payload bytes of the in-memory log, exceeded only by entries not
             yet applied or locally durable. Older entries are read back from the disk for a member
             that needs them, one ``append_bytes_max`` for each answer. Too small: that happens
-            often. Only a leader with a lagging member uses more than a quarter.
+            often. Only a leader with a lagging member uses more than a quarter. It also bounds
+            what a witness keeps for an absent voter.
         log_keep_entries: entries kept in memory behind a snapshot, so that a member that is only
             a little behind needs no snapshot.
         log_keep_bytes: the same in payload bytes; the smaller of the two bounds holds.
-        witness_bytes_max: payload bytes beyond ``log_memory_bytes`` that a witness keeps for a
-            voter that is absent. Then it stores no more, and writes wait for that voter.
         lease_reads: a leader answers linearizable reads without a round while it holds a lease.
             Then losing a leader's process costs an election timeout: voters keep their promise.
         clock_drift_percent: the clock drift bound: the maximum speed of the cluster's fastest
@@ -68,7 +67,6 @@ class EngineSettings:
     log_memory_bytes: int = 64 << 20
     log_keep_entries: int = 1000
     log_keep_bytes: int = 16 << 20
-    witness_bytes_max: int = 256 << 20
     catch_up_patience_ms: int = 30_000
     start_wait_ms: int = 0
     lease_reads: bool = False

@@ -171,6 +171,7 @@ class Replica(Replicated):
         self._stepped_again = False  # the engine got events while its effects were carried out
         self._fatal: str | None = None
         self._is_disk_full = self._is_witness = False  # a witness keeps no state
+        self._is_held_back = False
         self._snapshot_not_before_ms = 0  # retry time after a failed snapshot
         self._keep_from = 0
         self._snapshot_index = 0
@@ -206,6 +207,7 @@ class Replica(Replicated):
         """Run timers; ``now_ms`` is monotonic, ``wall_ms`` is Unix time for the date."""
         self._now_ms = now_ms
         self.engine.step(Tick(now_ms))
+        self._is_held_back = self.engine.is_held_back()
         if self.timekeeper.tick(now_ms, wall_ms, self.log_state):
             self._keep_time()
         if now_ms >= self._marks.due_ms:
@@ -510,7 +512,7 @@ class Replica(Replicated):
     @property
     def _takes_batches(self) -> bool:
         """Whether this node makes entries of batches now."""
-        return self.leadership.established and not self._is_disk_full
+        return self.leadership.established and not (self._is_disk_full or self._is_held_back)
 
     def _may_propose(self) -> bool:
         return (

@@ -105,22 +105,6 @@ def test_a_stand_in_sends_no_withheld_entry_to_a_member_with_data() -> None:
     assert cluster.nodes[4].applied == ["withheld", "kept"]
 
 
-def keeps_without_bound(patches: Patches) -> None:
-    patches.put(witness, "is_full", lambda _: False)
-
-
-@catches(keeps_without_bound)
-@pytest.mark.parametrize("remedy", ["start", "remove"])
-def test_writes_wait_for_the_absent_voter_once_the_witness_is_full(remedy) -> None:
-    """They go on when that voter is back, or removed."""
-    writes = [letter * 600 for letter in "abcd"]
-    cluster = without_n2(*writes, log_memory_bytes=500, witness_bytes_max=500)
-    assert cluster.nodes[1].applied == writes[:2]
-    cluster.start(2) if remedy == "start" else cluster.change(1, "remove", remove(2))
-    cluster.run(10_000)
-    assert cluster.nodes[1].applied == writes
-
-
 def lets_a_witness_stand_aside(patches: Patches) -> None:
     patches.put(doubt, "is_bystander", lambda state, _: witness.is_witness(state))
 

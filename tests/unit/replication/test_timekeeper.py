@@ -38,6 +38,8 @@ class Nodes:
         self.ahead_ms = dict.fromkeys(self.levels, 0)
         self.configuration = Configuration.of(self.levels)
         self.state = LogState()
+        if levels:  # a cluster that is being upgraded
+            self.state.level = LEVEL_MIN
         self.now_ms = 0
         self.drift_ppm = drift_ppm
         self.keepers = {node: self.make(node) for node in self.levels}

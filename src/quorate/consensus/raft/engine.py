@@ -67,6 +67,7 @@ from quorate.consensus.raft import (
     timers,
     transfer,
     voting,
+    witness,
 )
 from quorate.consensus.raft.messages import (
     Append,
@@ -176,6 +177,10 @@ class RaftEngine(Engine):
         """Whether leadership is established now, after the events since the last ``take``."""
         return self.state.is_established
 
+    def is_held_back(self) -> bool:
+        """Whether this leader should propose no batch for now."""
+        return bool(self.state.configuration.witnesses) and witness.is_full(self.state)
+
     def encode(self, message: Message) -> bytes:
         """Turn one of this engine's messages into bytes for the wire."""
         return codec.encode(message)
@@ -235,6 +240,8 @@ def _name(node_id: int) -> str:
 def _on_tick(state: RaftState, event: Tick) -> None:
     if not timers.advance(state, event.now_ms):
         return
+    if state.configuration.witnesses:
+        witness.on_tick(state)
     leading = state.leading
     if leading is not None:
         leader.on_tick(state, leading)

@@ -71,7 +71,7 @@ def on_append(state: RaftState, sender: int, message: Append) -> None:
         if is_searching or space.may_ask_for_more(state):
             _reject(state, sender, previous)
         return
-    if space.is_full(state):
+    if state.disk.is_full:
         fitting = space.storable_count(state, entries)
         last -= len(entries) - fitting
         entries = entries[:fitting]

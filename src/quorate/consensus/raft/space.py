@@ -18,7 +18,6 @@ Invariants:
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import Progress
-from quorate.consensus.raft import witness
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 
@@ -36,14 +35,9 @@ def on_disk_space(state: RaftState, *, is_full: bool) -> None:
         state.leading.transfer.declined.clear()
 
 
-def is_full(state: RaftState) -> bool:
-    """Whether this follower stores no batches; a witness's memory counts like its disk."""
-    return state.disk.is_full or (bool(state.configuration.witnesses) and witness.is_full(state))
-
-
 def storable_count(state: RaftState, entries: list[Entry]) -> int:
     """How many of these entries a full node may store: those up to the first new batch."""
-    assert is_full(state), "all entries fit elsewhere"
+    assert state.disk.is_full, "all entries fit elsewhere"
     log = state.log
     for position, entry in enumerate(entries):
         is_new = log.epoch_at(entry.index) != entry.epoch
@@ -55,7 +49,7 @@ def storable_count(state: RaftState, entries: list[Entry]) -> int:
 
 def may_ask_for_more(state: RaftState) -> bool:
     """Whether to tell the leader that entries are missing here."""
-    if not is_full(state):
+    if not state.disk.is_full:
         return True
     if state.now_ms < state.disk.reject_not_before_ms:
         state.ignore("entries for which the disk has no space")

@@ -124,6 +124,7 @@ class RaftState:
         self.disk = DiskState()
         self.repair: Repair | None = None  # set while the disk is missing acknowledged data
         self.doubt: Doubt | None = None  # set while it may be; ``doubt.py``
+        self.unsafe_from = (0, 0)  # an index, and ``end_bytes`` there; see ``witness.py``
         self.marks: dict[int, Mark] = {}  # by member; see ``forgetting.py``
         self.start_wait: StartWait | None = None  # set until it takes part; ``start_wait.py``
 

@@ -26,7 +26,7 @@ def is_witness(state: RaftState) -> bool:
 def safe_index(state: RaftState, leading: LeaderState) -> int:
     """The last entry that no witness needs to keep.
 
-    Voters that are being removed do not count: their removal must free a witness that is full.
+    Voters that are being removed do not count: their removal must let writes go on.
     """
     voters, witnesses = state.configuration.voters, state.configuration.witnesses
     stored = [leading.matches.get(node, 0) for node in voters if node not in witnesses]
@@ -51,11 +51,24 @@ def withheld(entries: list[Entry], safe_index: int) -> list[Entry]:
     ]
 
 
+def on_tick(state: RaftState) -> None:
+    """Move the mark from which the bytes that witnesses keep are counted."""
+    leading = state.leading
+    if leading is not None:
+        is_passed = safe_index(state, leading) >= state.unsafe_from[0]
+    else:  # a leader with data counts for itself
+        is_passed = state.configuration.may_lead(state.leader)
+    if is_passed:
+        state.unsafe_from = (state.log.last_index, state.log.end_bytes)
+
+
 def is_full(state: RaftState) -> bool:
-    """Whether this node is a witness that has no memory for more batches."""
-    settings = state.settings
-    bytes_max = settings.log_memory_bytes + settings.witness_bytes_max
-    return state.log.size_bytes > bytes_max and is_witness(state)
+    """Whether this leader must take no more batches, because witnesses keep all that they should.
+
+    A witness cannot refuse them itself: the entry that removes the absent voter would wait behind.
+    """
+    unsafe_bytes = state.log.end_bytes - state.unsafe_from[1]
+    return state.leading is not None and unsafe_bytes > state.settings.log_memory_bytes
 
 
 def kept_after(state: RaftState) -> int:

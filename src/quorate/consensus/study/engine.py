@@ -601,6 +601,10 @@ class StudyEngine(ABC):
         """Whether leadership is established now, after the events since the last ``take``."""
         return self.state.is_established
 
+    def is_held_back(self) -> bool:
+        """Never, since these engines have no witnesses."""
+        return False
+
     def snapshot_meta(self, index: int) -> SnapshotMeta:
         """Metadata for a snapshot of the state machine at the applied ``index``."""
         return snapshots.meta_at(self.state, index)
