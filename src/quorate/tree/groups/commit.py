@@ -353,9 +353,12 @@ def _outcome(state: State, group: Group, txn: Transaction, reader: Reader) -> tu
     if txn_id in group.ledger.committed:
         return False, b"\1" + encode_mark(group.ledger.committed[txn_id].mark)
     if _is_decidable(state, txn_id):
-        if is_pin and not is_given_up:
+        if is_given_up:
+            group.ledger.record_given_up(txn_id)
+        elif is_pin:
             _require_given_up(group, txn_id)
-        group.ledger.record_abort(txn_id)
+        else:
+            group.ledger.record_abort(txn_id)
     return False, b"\0"
 
 

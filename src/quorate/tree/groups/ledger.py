@@ -70,7 +70,7 @@ class Ledger:
     Attributes:
         locks: by path, ``EXCLUSIVE`` or how many transactions share it; always the same object.
         handing: what the prepared hand-over locks; else empty.
-        aborted: by commit session, numbers in ascending order.
+        aborted: by commit session, numbers in ascending order; those of pins by arrival.
     """
 
     __slots__ = ("aborted", "committed", "handing", "locks", "prepared", "prepared_bytes")
@@ -115,6 +115,11 @@ class Ledger:
         if not self.is_aborted(txn):
             numbers = [*self.aborted.get(txn.session, []), txn.number]
             self.aborted[txn.session] = sorted(numbers)[-ABORTED_MAX:]
+
+    def record_given_up(self, pin: TransactionId) -> None:
+        """Note that a pin may end. Its client repeats that, so the newest notes are kept."""
+        others = [each for each in self.aborted.get(pin.session, []) if each != pin.number]
+        self.aborted[pin.session] = [*others, pin.number][-ABORTED_MAX:]
 
     def is_aborted(self, txn: TransactionId) -> bool:
         """Whether it is too late to commit this transaction."""

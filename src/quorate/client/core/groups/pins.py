@@ -173,11 +173,11 @@ class Pins:
         while not context.is_closing and (pin.writes or pin.has_blocked_command()):
             pin.idle = Signal()
             yield Await(pin.idle, None if pin.writes else context.now_ms + RETRY_MS)
-        pin.is_in_doubt |= bool(pin.writes)
+        pin.is_in_doubt |= bool(pin.writes or pin.blocked)  # a withdrawal may be on its way
         pin.is_ending = True
 
     def _end(self, pin: Pin, txn: TransactionId, group: int) -> Procedure[None]:
-        """Finish the pin. If its group does not answer, let that group's supervisor do so."""
+        """Finish the pin. While that fails, allow a supervisor to do so."""
         context = self._context
         while pin.is_in_doubt and not (yield from self._give_up(pin, txn)):
             if context.is_closing:
@@ -187,8 +187,9 @@ class Pins:
             (answer,) = yield [Send(group, Role.COMMIT, finish)]
             if not isinstance(answer, QuorateError) or context.is_closing:
                 return
+            # The writes' group remembers only so many pins, so this goes on until the pin is gone.
             if (yield from self._give_up(pin, txn)):
-                return
+                yield Pause(RETRY_MS)
 
     def _give_up(self, pin: Pin, txn: TransactionId) -> Procedure[bool]:
         """Tell the writes' group, behind them; return whether none of them can take effect now."""

@@ -1,0 +1,66 @@
+"""A pin lasts as long as its write may take effect in another group, and no longer."""
+
+import asyncio
+
+import pytest
+
+from quorate.objects.classes import register
+from quorate.objects.shipped import Queue
+from support.virtual_time import in_virtual_time, until
+
+
+def delay_writes(client, wire_path, seconds):
+    """What the client sends to the group of this path arrives late."""
+    link, delayed = client._engine._links[client._engine.router.core_of(wire_path)], []
+    send, link.write = link.write, delayed.append
+
+    def heal():
+        link.write = send
+        send(b"".join(delayed))
+
+    asyncio.get_running_loop().call_later(seconds, heal)
+
+
+@in_virtual_time(groups=2, objects=(register(Queue),))
+async def test_a_blocked_command_is_withdrawn_before_the_next_holder_enters(ann, bob):
+    """Its block is cancelled, and the withdrawal is slow."""
+    await bob.place("/d", group=2)
+    await bob.create("/d/x", make_parents=True)
+
+    async def consume():
+        async with ann.lock("/l"):
+            await ann.object("/d/q", Queue).take()
+
+    consumer = asyncio.create_task(consume())
+    await asyncio.sleep(2)
+    delay_writes(ann, b"/d", 3)
+    consumer.cancel()
+    async with bob.lock("/l"):
+        await bob.object("/d/q", Queue).put(b"a")
+        assert (await bob.object("/d/q", Queue).take()).attempt == 1
+    await asyncio.gather(consumer, return_exceptions=True)
+
+
+@pytest.mark.long
+@in_virtual_time(groups=2, apart_ms=40, limit_seconds=900)
+async def test_many_pins_end_after_an_outage_of_the_locks_group(cluster, ann, bob):
+    """They are more than the other group remembers as given up."""
+    await bob.place("/d", group=2)
+    await bob.create("/d/x", make_parents=True)
+    await ann.set("/d/x", b"0")
+    go, count = asyncio.Event(), 40
+
+    async def work(number):
+        async with ann.lock(f"/l{number}"):
+            await go.wait()
+            await ann.set("/d/x", b"1")
+
+    tasks = [asyncio.create_task(work(number)) for number in range(count)]
+    await asyncio.sleep(1)
+    go.set()
+    await until(lambda: len(cluster.tree(1).state.group.ledger.prepared) == count)
+    with cluster.stop():
+        await asyncio.sleep(3)
+    await asyncio.sleep(30)
+    assert all([await bob.lock(f"/l{number}").try_acquire() for number in range(count)])
+    await asyncio.gather(*tasks, return_exceptions=True)
