@@ -10,6 +10,7 @@ import os
 import threading
 import time
 from collections.abc import MutableSequence, Sequence
+from contextvars import ContextVar
 from hashlib import shake_128
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -111,6 +112,8 @@ class Context(threading.local):
 
 
 HERE: Final = Context()
+IN_ACTOR: Final[ContextVar[Any]] = ContextVar("quorate's running method", default=None)
+"""The method of an actor that this code runs in, if any."""
 
 
 def now() -> float:
@@ -135,8 +138,8 @@ def session_lease(it: object, earlier: int) -> int:
     It differs from the ``earlier`` value of that lease, so that the nodes see who has asked last.
     """
     called = None if HERE.meter is None else HERE.meter.called
-    if called is not None and called is not it:
-        raise Refused("name a lease_ms: the nodes end no lease in a field of another object")
+    if (called is not it) if called is not None else (IN_ACTOR.get() is not None):
+        raise Refused("name a lease_ms: the nodes end no lease in a field of an object or actor")
     return max(SESSION_LEASE_MS, earlier + 1)
 
 

@@ -18,6 +18,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from quorate.objects.running import Unusable
+from quorate.objects.values.format import Unfit
 from quorate.objects.wire import CALL_HEAD, NO_CALL, PARKED, RESULT, SESSION_LEASE_MS
 
 RETRY_MS: Final = 500
@@ -36,6 +37,14 @@ _WITHHELD: Final = MappingProxyType(
         ("Semaphore", b"acquire"): PARKED,
         ("Semaphore", b"renew"): PARKED,
         ("Semaphore", b"try_acquire"): _NONE,
+    }
+)
+_FIELDS: Final = MappingProxyType(
+    {
+        "BoundedSemaphore": ("taken",),
+        "PriorityLock": ("tickets", "since_ms"),
+        "Queue": ("jobs",),
+        "Semaphore": ("ends_ms",),
     }
 )
 COUNTERS: Final = MappingProxyType(
@@ -78,7 +87,7 @@ def above_floor(instance: Any, floor: int, zxid: int, call: bytes) -> Any:
 
 
 def above_deleted(new: Any, zxid: int, call: bytes) -> Any:
-    """A new lock or semaphore whose numbers are above those of any deleted one at its path."""
+    """A new object whose numbers are above those of any deleted one at its path."""
     return above_floor(new, 1, zxid, call)
 
 
@@ -174,9 +183,13 @@ def _fields_of(instance: Any) -> Any:
         return None
     try:
         if instance.is_outdated:
-            return instance.active.code().layout.load_as_views(instance.base())[0]
+            code = instance.active.code()
+            view = code.layout.load_as_views(instance.base())[0]
+            # An edit may have added the base class; the stored object then has no holders.
+            needed = _FIELDS.get(class_with_holders(code.cls), ("owner",))
+            return view if all(hasattr(view, name) for name in needed) else None
         return instance.followed_object() if instance.is_stored else instance.live_object()
-    except Unusable:
+    except Unusable, Unfit:
         return None
 
 

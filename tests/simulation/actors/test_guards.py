@@ -1,13 +1,14 @@
 """Calls of actors and messages to them, from the block of a hold."""
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import pytest
 
 import quorate
 from process.behaviour.test_actor_messages import Log
 from quorate.actors.core.batch import Batch
+from quorate.objects import shipped
 from simulation.actors.stage import staged
 from support.mutants import catches
 
@@ -82,3 +83,20 @@ async def test_the_block_of_a_lost_hold_sends_no_message_and_its_worker_goes_on(
         await late
     await on.emptied(Log, "a", "inbox")
     assert await log.read() == ["in time"]
+
+
+@dataclass
+class Hotel:
+    rooms: shipped.Semaphore = field(default_factory=shipped.Semaphore)
+
+    @quorate.command
+    async def book(self) -> int | None:
+        return self.rooms.try_acquire()
+
+
+@staged
+async def test_a_semaphore_in_an_actor_needs_a_named_lease(on):
+    """No session would ever end the permit."""
+    await on.worker(Hotel)
+    with pytest.raises(quorate.Refused, match="name a lease_ms"):
+        await on.client.actor("h", Hotel).book()

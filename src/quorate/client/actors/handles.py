@@ -32,6 +32,7 @@ from quorate.client.environment import Environment
 from quorate.client.errors import HoldLostBefore
 from quorate.client.guards import GUARD, require_holds
 from quorate.errors import UsageError
+from quorate.objects.context import IN_ACTOR
 from quorate.objects.interface import Interface, Method, interface_of
 from quorate.objects.wire import failed
 from quorate.protocol.actor_layout import KEY_BYTES_MAX
@@ -84,7 +85,7 @@ class Work(Protocol):
 
 
 WORK: Final[ContextVar[Work | None]] = ContextVar("quorate's background work", default=None)
-RUNNING: Final[ContextVar[Running | None]] = ContextVar("quorate's running method", default=None)
+RUNNING: Final[ContextVar[Running | None]] = IN_ACTOR
 
 
 class Scope(NamedTuple):

@@ -23,7 +23,6 @@ from quorate.objects.running import History, Unusable
 from quorate.objects.shipped_leases import (
     above_deleted,
     above_floor,
-    has_session_leases,
     withheld_answer,
 )
 from quorate.objects.wire import (
@@ -261,9 +260,9 @@ class Runner:
         """The object that a command runs on. A new one is sent whole, as it has not been saved."""
         moment = self._work.moment
         if live is None:
-            live = _new(it.active, it.path, call)
-            if has_session_leases(it.active.kind.cls):
-                live = _live(above_deleted(live, moment.zxid, call))
+            new = _new(it.active, it.path, call)
+            numbered = above_deleted(new, moment.zxid, call)
+            live = new if numbered is new else _live(numbered)
         raised = above_floor(live, moment.floor, moment.zxid, call) if moment.floor else live
         return live if raised is live else _live(raised)
 

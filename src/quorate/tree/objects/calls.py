@@ -155,7 +155,7 @@ def _call(
         instance = _new(active, path, call)
         if state.floor:  # the old cluster may have had it
             instance = raised_above_floor(state, instance, txn.zxid, call)
-        if active.has_session_leases and state.level >= LEVEL_WITH_SESSION_LEASES:
+        if state.level >= LEVEL_WITH_SESSION_LEASES:
             instance = above_deleted(instance, txn.zxid, call)
         znode = ObjectZnode(instance, _acl(state, txn, acl), txn.zxid, txn.time_ms)
         state.throttle.charge(method_key(name, asked), znode.instance.creation_steps, state.time_ms)

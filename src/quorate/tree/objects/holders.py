@@ -33,7 +33,7 @@ def follows_sessions(state: State, znode: ObjectZnode) -> bool:
 
 def refuse_delete(state: State, parent_path: bytes, path: bytes) -> None:
     """Refuse with NOT_EMPTY if this znode is an object with holders, or one of its leases."""
-    if state.level < LEVEL_WITH_SESSION_LEASES:
+    if state.level < LEVEL_WITH_SESSION_LEASES or state.is_finishing:  # the latter is decided
         return
     znode = state.objects.get(path)
     if znode is not None:

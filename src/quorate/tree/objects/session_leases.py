@@ -76,6 +76,8 @@ def objects_held_by(state: State, session: Session) -> list[bytes]:
     if not session.parked_calls:
         return []
     parents = {parent_of(each) for each in session.ephemerals if each.endswith(HELD)}
+    for znode in filter(None, map(state.objects.get, sorted(parents))):
+        znode.instance.active.code()  # a node that lacks the class must stop, and not diverge
     return sorted([it for it in parents if _is_followed(state, it)])
 
 
