@@ -168,6 +168,7 @@ def test_without_that_the_field_is_reset(tmp_path: Path) -> None:
     ("edit", "word"),
     [
         (("@dataclass\nclass Line", "@dataclass(slots=True)\nclass Line"), "Line.m would be lost"),
+        (("@dataclass\nclass Line", "@dataclass(frozen=True)\nclass Line"), "Line.m would be lost"),
         (("# more", "k: int = 0"), "Line.m would be lost"),
         (("    async def", "    m: int = 0\n    async def"), "has the field Line.m but not m"),
     ],
@@ -175,7 +176,7 @@ def test_without_that_the_field_is_reset(tmp_path: Path) -> None:
 def test_a_nested_field_that_cannot_be_kept_is_refused(
     tmp_path: Path, edit: tuple[str, str], word: str
 ) -> None:
-    """Its class has no room for it, or it may have been renamed or moved."""
+    """Its class has no room for it or is frozen, or it may have been renamed or moved."""
     old = project("Line", LINES["dataclass"])
     new, old = edited(old, "# more", "m: int = 0"), edited(old, *edit)
     assert_refused(Deployments(tmp_path).carry(new, old, "Line(1, 2)", roles=("actor",)), word)

@@ -113,9 +113,8 @@ class Layout:
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
         for it in every.values() if hides_private else ():
-            it.can_keep = (
-                type(it) is not UrlRecord and it.kind == f.RECORD and bool(it.cls.__weakrefoffset__)
-            )
+            is_record = type(it) is not UrlRecord and it.kind == f.RECORD
+            it.can_keep = is_record and bool(it.cls.__weakrefoffset__) and not _is_frozen(it.cls)
         self._is_flat = not self.record.slots and self.record.has_dict
         self._scalars = {k: it.types & SCALARS for k, it in self.record.specs.items()}
 
@@ -563,3 +562,12 @@ class Packer:
     def _check(self, value: Any) -> None:
         if type(value) not in self._spec.types:
             Tracker(self.catalog, value).start(self._spec, self._where, ())
+
+
+def _is_frozen(cls: Any) -> bool:
+    """Code changes such an instance by copying it, and the copy would lack a kept field."""
+    return bool(
+        getattr(getattr(cls, "__dataclass_params__", None), "frozen", False)
+        or getattr(getattr(cls, "__attrs_props__", None), "is_frozen", False)
+        or getattr(cls, "model_config", {}).get("frozen")
+    )
