@@ -128,12 +128,27 @@ def _unknown_keys(given: Any, value: Any, where: str) -> Iterator[tuple[str, str
             (key, given[key], getattr(value, fields[key], None)) for key in given if key in fields
         ]
         names = {fields[key] for key in given if key in fields}
-        read = getattr(value, "model_fields_set", names)  # a validator may rename keys
+        read = value.model_fields_set if _may_rename_keys(type(value)) else names
         if len(given) > len(read) and (unknown := [key for key in given if key not in fields]):
             omitted = [key for key, name in fields.items() if name and name not in names | read]
             yield where, unknown[0], omitted
     for key, *pair in parts:
         yield from _unknown_keys(pair[0], pair[1], f"{where}.{key}")
+
+
+def _may_rename_keys(cls: Any) -> bool:
+    """Whether this is a model that may read a key by a name that is no field's."""
+    if not hasattr(cls, "model_fields_set"):
+        return False
+    validators = cls.__pydantic_decorators__.model_validators.values()
+    aliases = [it.validation_alias for it in cls.__pydantic_fields__.values()]
+    options = ("populate_by_name", "validate_by_name")
+    return (
+        any(it.info.mode != "after" for it in validators)
+        or any(not isinstance(it, str | None) for it in aliases)
+        or any(map(cls.model_config.get, options))
+        or cls.model_config.get("extra") == "allow"
+    )
 
 
 def _fields_of(value: Any) -> dict[str, str]:

@@ -131,3 +131,22 @@ async def test_a_pydantic_model_is_validated_strictly(client):
             await client.follow("/a", Plan).get()
     with pytest.raises(quorate.UsageError, match="give follow a type"):
         await client.follow("/a", decode=Plan.model_validate_json).set(Plan())
+
+
+class Derived(pydantic.BaseModel):
+    host: str
+    timeout: int = 5
+    url: str = ""
+
+    @pydantic.model_validator(mode="after")
+    def derive(self):
+        self.url = self.url or f"pg://{self.host}"
+        return self
+
+
+@in_virtual_time()
+async def test_a_field_that_a_validator_fills_in_hides_no_misspelt_key(client):
+    """The model has set as many fields as the data has keys."""
+    await client.create("/db", b'{"host": "a", "timeuot": 60}')
+    with pytest.raises(quorate.UnfitData, match="timeuot"):
+        await client.follow("/db", Derived).get()
