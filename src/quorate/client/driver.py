@@ -44,6 +44,7 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     Unreachable,
 )
+from quorate.client.guards import unguarded_context
 from quorate.client.hooks.statements import NOTHING, Action
 from quorate.client.log import SessionLog, report_trial
 from quorate.client.values import State
@@ -830,7 +831,8 @@ class Driver(Environment, ABC):
             self._timer = None
         if due_ms is not None:
             self._timer_ms = due_ms
-            self._timer = self._call_at(due_ms + 1, self._tick)
+            # Each tick sets the next timer, which would keep a block's guard for ever.
+            self._timer = unguarded_context().run(self._call_at, due_ms + 1, self._tick)
 
     def _call_at(self, due_ms: int, call: Callable[[], None]) -> Timer:
         return self.loop.call_later((due_ms - self.now_ms()) / 1000, call)

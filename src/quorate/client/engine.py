@@ -32,6 +32,7 @@ from quorate.client.dialling import (
 )
 from quorate.client.driver import FORKED, OPEN_ALREADY, Driver, Link, Loop, Owner
 from quorate.client.errors import ClientClosed
+from quorate.client.guards import unguarded_context
 from quorate.client.hooks.pairing import JOB_CONTENDER
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
@@ -204,7 +205,9 @@ class _Link(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._is_aborted = False
         self._loop = cast("asyncio.AbstractEventLoop", loop)
-        self._dialling: asyncio.Task[None] | None = self._loop.create_task(self._dial(endpoint))
+        self._dialling: asyncio.Task[None] | None = self._loop.create_task(
+            self._dial(endpoint), context=unguarded_context()
+        )
 
     async def _dial(self, endpoint: Endpoint) -> None:
         engine, loop, (host, port) = self._engine, self._loop, endpoint
