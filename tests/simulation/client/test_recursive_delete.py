@@ -26,6 +26,13 @@ async def hold_a_lock_in_the_same_client(ann, bob):
     await bob.lock("/app/lock").acquire()
 
 
+async def lose_a_lock_with_a_delay(ann, bob):
+    hold = await ann.lock("/app/lock", delay_ms=600_000).acquire()
+    await bob.delete(hold.path)
+    await hold.wait_over()
+    await hold.release()
+
+
 async def take_a_permit(ann, bob):
     await ann.object("/app/pool", Semaphore).acquire()
 
@@ -45,6 +52,7 @@ uses = pytest.mark.parametrize(
         register_a_member,
         hold_a_lock,
         hold_a_lock_in_the_same_client,
+        lose_a_lock_with_a_delay,
         take_a_permit,
         lease_a_permit,
         take_a_job,

@@ -5,7 +5,7 @@ import pytest
 from quorate.client.core import requests
 from quorate.client.core.one_shot_watches import OneShotWatches
 from quorate.client.core.recipes.contender import ContenderCore
-from quorate.client.core.recipes.participant import Participant, Stage
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.watching import WatchInbox, Watching
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol.jute import Reader, encode_buffer
@@ -52,7 +52,7 @@ def test_a_free_lock_takes_three_requests_in_two_round_trips(service, options):
 
 
 def takes_a_watch_for_granted(patches):
-    patches.put(Participant, "_is_watched", True)
+    patches.put(ContenderCore, "_is_watched", True)
 
 
 @catches(takes_a_watch_for_granted)

@@ -14,7 +14,7 @@ from quorate.client.recipes.guarded import write_all
 from quorate.client.values import Stat
 from quorate.errors import QuorateError
 from quorate.objects.wire import DESCRIBE, RESULT
-from quorate.protocol.recipe_layout import BREAKABLE
+from quorate.protocol.recipe_layout import BREAKABLE, EXCLUSIVE, SHARED, queue
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -61,7 +61,7 @@ class Subtree:
         stats = await self._stats([self._path, *below])
         in_use = [each for each, stat in stats.items() if self._is_in_use(each, stat)]
         if in_use and not force:
-            raise self._refusal(in_use[0], "an ephemeral znode of a hold or of another session")
+            raise self._refusal(in_use[0], "part of a lock, or another session's ephemeral znode")
         held = await self._held_objects(stats)
         if held and not force:
             raise self._refusal(next(iter(held)), "an object with holders")
@@ -71,15 +71,13 @@ class Subtree:
             asked = [conditional(each, self._condition) for each in asked]
         for turn in in_turns(self._engine.router, [self._wire(each) for each in reversed(below)]):
             answers += await self._write(asked[turn])
-        if any(_is_contender(each) for each in in_use):  # they leave by themselves
+        if any(map(_is_of_a_lock, in_use)):  # contenders leave by themselves
             await self._engine.sleep(_PAUSE_MS)
         return answers
 
     def _is_in_use(self, path: str, stat: Stat) -> bool:
-        if not stat.ephemeral_owner:
-            return False
-        is_own = any(core.session.id == stat.ephemeral_owner for core in self._engine.cores)
-        return not is_own or _is_contender(path)
+        known = [0, *(core.session.id for core in self._engine.cores)]
+        return stat.ephemeral_owner not in known or _is_of_a_lock(path)
 
     def _refusal(self, path: str, what: str) -> NotEmpty:
         return NotEmpty(
@@ -140,5 +138,7 @@ class Subtree:
         return await write_all(self._engine, asked) if asked else []
 
 
-def _is_contender(path: str) -> bool:
-    return path.rpartition("/")[2].startswith(BREAKABLE)
+def _is_of_a_lock(path: str) -> bool:
+    """Whether this is the znode of a contender, or the marker of a lock's delay."""
+    name = path.rpartition("/")[2]
+    return name.startswith(BREAKABLE) and bool(queue([name], EXCLUSIVE, SHARED))

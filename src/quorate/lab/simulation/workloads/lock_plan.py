@@ -124,7 +124,7 @@ class LockPlan(StepPlan):
         """Make some deletes recursive, and some a transaction."""
         if step.words[0] != "delete":
             return step
-        options = self._maybe(0.3, "all") + self._maybe(0.3, "multi")
+        options = self._maybe(0.3, "all") + self._maybe(0.3, "multi") + self._maybe(0.2, "gently")
         return Step(step.at_us, step.client, (*step.words, *options.split()))
 
     def _shutdown(self, at_us: int, client: int) -> None:

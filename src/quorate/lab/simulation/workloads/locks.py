@@ -22,7 +22,7 @@ from quorate.lab.simulation.model.client_process import (
 )
 from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.model.links import LinkQuality
-from quorate.lab.simulation.properties import liveness
+from quorate.lab.simulation.properties import liveness, safety
 from quorate.lab.simulation.units import parse_whole
 from quorate.lab.simulation.workloads.lock_calls import Audience, LockCall
 from quorate.lab.simulation.workloads.lock_parties import BarrierCall
@@ -39,7 +39,7 @@ _STEPS: Final = PROCESS_STEPS.extended(
         "lock": "PATH hold= stop= delay= guarded wait= permits= shared try",
         "lead": "PATH hold= stop= delay= guarded",
         "meet": "PATH parties= wait=",
-        "delete": "PATH place= all multi",
+        "delete": "PATH place= all multi gently",
         **dict.fromkeys(("release", "cancel", "litter"), "PATH"),
     },
     **dict.fromkeys(("permits", "parties", "place"), _COUNT),
@@ -68,6 +68,7 @@ class LocksWorkload(ProgramWorkload):
         )
         self._calls: dict[Any, LockCall | BarrierCall] = {}  # of living processes, by task
         self._interrupted: dict[int, list[ParsedStep]] = {}  # by the death of a client's process
+        self._doomed: set[str] = set()  # the znodes of contenders that a step deletes on purpose
         self._attempts: list[Attempt] = []
         self._parties: list[Party] = []
 
@@ -190,9 +191,13 @@ class LocksWorkload(ProgramWorkload):
         if step.verb == "litter":
             await process.client.create(f"{step.name}/litter__lock__", sequential=True)
             return
+        if "gently" in step.options:
+            await self._clear_if_unused(process, step.name)
+            return
         queue = [each for each in self._locks.queues.get(step.name, ()) if not each.is_marker]
         if "all" not in step.options:
             queue = queue[step.options.get("place", 1) - 1 :][:1]
+        self._doomed.update(each.path for each in queue)
         if "multi" in step.options and queue:
             async with process.client.transaction() as transaction:
                 for child in queue:
@@ -203,6 +208,18 @@ class LocksWorkload(ProgramWorkload):
         self._counts["deleted"] += len(queue)
         if "all" in step.options:  # as the recursive delete of another library ends
             await process.client.delete(step.name)
+
+    async def _clear_if_unused(self, process: ClientProcess, path: str) -> None:
+        try:
+            await process.client.delete(path, recursive=True, timeout_ms=1_000)
+        finally:
+            self.recursive_deletes_spare_contenders()
+
+    @safety("documentation: locks")
+    def recursive_deletes_spare_contenders(self) -> str | None:
+        """A recursive delete without ``force`` deletes no contender's znode."""
+        broken = sorted(self._locks.broken - self._doomed)
+        return f"a recursive delete has deleted {broken[0]}" if broken else None
 
     # ---- the end -------------------------------------------------------------------------------
 
