@@ -44,6 +44,7 @@ class Form(NamedTuple):
     Attributes:
         may_grow: it is JSON whose readers ignore unknown keys.
         is_sent: if not, only releases before 0.3.0 send it, and it is not recorded any more.
+        sent_as: what this release sends in place of the last one's bytes.
     """
 
     value: Any
@@ -51,6 +52,7 @@ class Form(NamedTuple):
     decode: Callable[[bytes], Any]
     may_grow: bool = False
     is_sent: bool = True
+    sent_as: Callable[[bytes], bytes] = bytes
 
 
 def _jute(value: Any, encode: Callable[[Any], bytes], read: Callable[[Reader], Any]) -> Form:
@@ -117,6 +119,8 @@ FORMS = {
         extensions.Negotiate(500, ("a", 1), ("b", 2), True),
         lambda value: extensions.encode_negotiate(*value),
         extensions.parse_negotiate,
+        # The last release must grant no hang-up timeout, and ignores bytes at the end.
+        sent_as=lambda then: bytes(4) + then[4:] + then[:4],
     ),
     "granted": Form(
         extensions.Granted(500, 600, 700), extensions.encode_granted, extensions.parse_granted

@@ -29,7 +29,7 @@ def fits(name: str, then: bytes, now: bytes) -> bool:
         return is_within(json.loads(then), json.loads(now))
     if name in FORMS and isinstance(sent := FORMS[name].value, get_args(Frame)):
         return is_extended(msgpack.decode(then), msgpack.decode(now), sent)
-    return now == then
+    return now == (FORMS[name].sent_as(then) if name in FORMS else then)
 
 
 def is_extended(then: Any, now: Any, sent: Any) -> bool:

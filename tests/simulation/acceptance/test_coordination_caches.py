@@ -156,6 +156,6 @@ def test_ch_7_no_cached_read_is_stale_in_random_runs(seed):
 def test_a_wrong_step_is_refused(step):
     """The error says what is allowed."""
     with pytest.raises(
-        ValueError, match=r"known: .*get, reopen, set, delete|no option .*; write [gs]et"
+        ValueError, match=r"known: .*get, reopen, depose, set, delete|no option .*; write [gs]et"
     ):
         STEPS(step.split())

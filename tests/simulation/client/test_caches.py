@@ -91,7 +91,7 @@ async def test_a_writer_that_has_lost_its_turn_queues_again(ann, bob, monkeypatc
     async def late(self):
         if not seen:
             await bob.sync()
-            await bob.delete(lock_of(b"/late"), recursive=True)
+            await bob.delete(lock_of(b"/late"), recursive=True, force=True)
         seen.append((await cache.get()).data)
         await commit(self)
 

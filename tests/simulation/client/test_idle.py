@@ -78,12 +78,13 @@ async def test_waiting_jobs_share_one_write_in_five_seconds(ann, bob, count):
 async def test_all_jobs_follow_a_jump_of_the_clock(cluster, client):
     """Only one of them reads the clock, also after the one with the next turn has closed."""
     runs = asyncio.Queue()
-    cluster.set_clock(client, ahead_ms=(ahead_ms := -(client._engine.wall_ms() % 50_000)))
+    await asyncio.sleep((45_000 - client._engine.wall_ms()) % 50_000 / 1_000)
+    cluster.set_clock(client, ahead_ms=-45_000)  # behind, since no job runs ahead of the cluster
     jobs = await open_jobs(client, runs, every_ms=50_000)
     await asyncio.sleep(6)
     await jobs[1].close()
     assert runs.empty()
-    cluster.set_clock(client, ahead_ms=ahead_ms + 45_000)
+    cluster.set_clock(client, ahead_ms=0)
     await asyncio.sleep(5)
     assert runs.qsize() == MANY - 1
 

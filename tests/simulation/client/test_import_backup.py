@@ -77,7 +77,7 @@ async def fill(client):
 
 async def wipe(cluster):
     async with cluster.connect(auth=login("ops")) as ops:
-        await ops.delete("/app", recursive=True)
+        await ops.delete("/app", recursive=True, force=True)
 
 
 @in_virtual_time(nodes=3, objects=CLASSES, **WITH_OPERATOR)

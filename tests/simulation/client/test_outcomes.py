@@ -7,6 +7,7 @@ import pytest
 import quorate
 from process.behaviour.test_calls import NO_DELETE
 from quorate.client.core.session import CLOSE_TIMEOUT_MS
+from quorate.client.recipes.subtree import Subtree
 from support.virtual_time import in_virtual_time
 
 
@@ -145,17 +146,17 @@ async def test_a_join_whose_create_was_sent_may_have_happened(cluster, ann, bob)
 
 
 @in_virtual_time()
-async def test_a_recursive_delete_that_times_out_halfway_may_have_happened(ann):
+async def test_a_recursive_delete_that_times_out_halfway_may_have_happened(ann, monkeypatch):
     """Its time is up after the descendants are gone, before the last request is sent."""
     await ann.create("/slow/child", make_parents=True)
-    delete_below = ann._delete_below
+    clear = Subtree.clear
 
-    async def use_up_the_time(*arguments):
-        answers = await delete_below(*arguments)
+    async def use_up_the_time(self, *, force):
+        answers = await clear(self, force=force)
         await asyncio.sleep(1)
         return answers
 
-    ann._delete_below = use_up_the_time
+    monkeypatch.setattr(Subtree, "clear", use_up_the_time)
     with pytest.raises(quorate.TimedOutMeanwhile, match="a part of /slow"):
         await ann.delete("/slow", recursive=True, timeout_ms=1_000)
     assert await ann.children("/slow") == []

@@ -6,6 +6,7 @@ That would stop a node, and put a traceback into the log of a program.
 import asyncio
 import socket
 import time
+from contextlib import suppress
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
@@ -64,7 +65,8 @@ def test_a_connection_that_closes_with_buffered_output_is_not_aborted_later(make
             transport.write(OUTPUT)
             (close or (lambda: other.shutdown(socket.SHUT_WR)))()
             await eventually(transport.is_closing)
-            await asyncio.to_thread(lambda: [*iter(lambda: other.recv(1 << 20), b"")])
+            with suppress(ConnectionResetError):  # a living client never closes in order
+                await asyncio.to_thread(lambda: [*iter(lambda: other.recv(1 << 20), b"")])
         await eventually(lambda: own.fileno() < 0)
         monkeypatch.setattr(loop, "time", lambda: time.monotonic() + clients._LINGER_SECONDS)
         loop.call_later(0, (has_run := asyncio.Event()).set)
