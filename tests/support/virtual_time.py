@@ -360,7 +360,7 @@ class _Sockets(Sockets):
         return socket
 
     def _send_far(self, socket, to_node, arrive):
-        if self.bytes_per_second and isinstance(arrive, partial):
+        if self.bytes_per_second and isinstance(arrive, partial) and arrive.args:
             free_us = max(socket._to_node_us, self.world.now_us + 500 * self.apart_ms)
             socket._to_node_us = free_us + len(arrive.args[0]) * 10**6 // self.bytes_per_second
         to_node(arrive)

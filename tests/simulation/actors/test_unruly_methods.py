@@ -263,12 +263,11 @@ async def test_a_method_that_hangs_twice_is_cancelled_twice_and_delays_no_query(
 async def test_a_class_whose_znodes_are_deleted_begins_again(on):
     """The worker's locks may create the class's znode first, and empty."""
     on.partitions = 64  # the caller's number, since either may store its own
-    await on.worker(Purse, client=on.client)
+    await on.worker(Purse, client=(own := await on.connect()))
     assert await on.client.actor("ann", Purse).add(1) == 101
-    below = sorted(await on.client.descendants("/actors/Purse"), reverse=True)
-    async with on.client.transaction() as change:
-        for path in [*below, "/actors/Purse"]:
-            change.delete(path)
+    with on.server.cut(own):
+        await asyncio.sleep(25)  # its locks end with its session
+        await on.client.delete("/actors/Purse", recursive=True)
     assert await on.client.actor("ann", Purse).add(2) == 102
     assert (await on.client.get("/actors/Purse")).data.startswith(b'00064[{"name":"Purse"')
 

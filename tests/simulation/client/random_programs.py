@@ -249,6 +249,8 @@ class Program:
                 seen = [bool(second), [each.note for each in await theirs.contenders()]]
             async with self.client.transaction(under=hold) as change:
                 change.set("/r/value", data)
+            with hold.outside():
+                await self.client.set("/r/value", data)
             seen += [hold.is_sure, hold.sure_for_ms > 0, hold.lost, losses]
         finally:
             await hold.release()
