@@ -75,7 +75,23 @@ def _is_pydantic(cls: Any) -> bool:
 
 
 def _validate(cls: Any, text: str | bytes) -> Any:
-    return cls.__pydantic_validator__.validate_json(text, strict=True)
+    validate = cls.__pydantic_validator__.validate_json
+    try:
+        return validate(text, strict=True)
+    except ValueError as error:
+        # After a validator of mode "before", strict mode refuses the JSON form of a date or a set.
+        found = error.errors() if hasattr(error, "errors") else []
+        if not found or any(map(_is_wrong_in_json, found)):
+            raise
+    return validate(text)
+
+
+def _is_wrong_in_json(error: dict[str, Any]) -> bool:
+    """Whether a value has another type than JSON has for its field, or is no text or container."""
+    is_scalar = error["type"] in ("int_type", "float_type", "bool_type")
+    return (is_scalar and error["loc"][-1:] != ("[key]",)) or isinstance(
+        error["input"], int | float
+    )
 
 
 def _dump(model: Any) -> bytes:

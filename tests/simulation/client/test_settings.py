@@ -150,3 +150,24 @@ async def test_a_field_that_a_validator_fills_in_hides_no_misspelt_key(client):
     await client.create("/db", b'{"host": "a", "timeuot": 60}')
     with pytest.raises(quorate.UnfitData, match="timeuot"):
         await client.follow("/db", Derived).get()
+
+
+class Dated(pydantic.BaseModel):
+    day: date = date(2030, 1, 1)
+    tags: set[str] = {"a"}
+    count: int = 1
+
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def accept_old_keys(cls, data):
+        return data
+
+
+@in_virtual_time()
+async def test_a_model_with_an_early_validator_reads_its_own_json(client):
+    """Text is still no number."""
+    await client.follow("/good", Dated).set(Dated())
+    assert await client.follow("/good", Dated).get() == Dated()
+    await client.create("/bad", b'{"day": "2030-01-01", "tags": [], "count": "4"}')
+    with pytest.raises(quorate.UnfitData):
+        await client.follow("/bad", Dated).get()
