@@ -48,7 +48,7 @@ from quorate.client.recipes.cache import Cache
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes, get_or_none, last_change
-from quorate.client.recipes.guarded import write, write_all
+from quorate.client.recipes.guarded import read, write, write_all
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.inheriting import ensure_inheriting, is_present, resolved
 from quorate.client.recipes.job import Job
@@ -1068,8 +1068,11 @@ class Client:
     def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> Awaitable[T]:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
-        if _guard() is not None and request.kind is _WRITE:
-            return write(self._engine, request)
+        if (guard := _guard()) is not None:
+            if request.kind is _WRITE:
+                return write(self._engine, request)
+            if guard.engine is not self._engine:
+                return read(self._engine, request)
         return self._engine.call(request)
 
     async def _call_if(

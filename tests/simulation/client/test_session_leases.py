@@ -345,3 +345,19 @@ async def test_a_semaphore_waits_for_the_level_that_ends_its_permits(client):
     """The error says so."""
     with pytest.raises(Refused, match="waits for feature level 4"):
         await client.object("/s", Semaphore).acquire()
+
+
+@semaphores
+@in_virtual_time(objects=OBJECTS)
+async def test_the_block_of_a_lost_hold_can_give_its_permit_back(ann, bob, cls):
+    """Its session lives on, so nothing else would end the permit."""
+    pool = ann.object("/s", cls)
+    with suppress(quorate.HoldLostMeanwhile):
+        async with ann.lock("/l") as hold:
+            permit = await pool.acquire()
+            try:
+                await bob.delete(hold.path)
+                await asyncio.sleep(60)
+            finally:
+                await pool.release(permit)
+    assert await pool.available() == 1

@@ -4,11 +4,13 @@ With quorate, the client's own sessions order the write before the next holder (
 They cannot for another client's hold, nor on ZooKeeper, where anybody may delete a holder's znode.
 There the write goes into a transaction that checks that znode. If another client's check fails
 under a hold that is still sure, that client is on another cluster or may not read the lock, and
-only the hold's lease guards its writes.
+only the hold's lease guards its writes. Transactions across groups keep no order, so with groups
+another client makes the calls of a block one after the other.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, cast
 
 from quorate.client.core import requests
@@ -16,10 +18,11 @@ from quorate.client.core.draft import Part, created_stat
 from quorate.client.core.guard import refusal_of
 from quorate.client.core.requests import Multi, Request
 from quorate.client.engine import Engine
-from quorate.client.errors import HoldLostBefore, NoNode, where_of
+from quorate.client.errors import NoNode, Unsupported, where_of
 from quorate.client.guards import GUARD, ContextGuard, EnteredBlock, require_holds
 from quorate.client.placement import core_of
-from quorate.errors import QuorateError, Refused
+from quorate.client.values import State
+from quorate.errors import QuorateError, Refused, UsageError
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
 
@@ -37,6 +40,43 @@ async def write[T](engine: Engine, request: Request[T]) -> T:
         else:
             request.guard = guard
             return await engine.call(request)
+    leave = await await_turn(engine, request.due_ms)
+    if engine.router is None:  # its session keeps the order
+        leave()
+        return await _write_with_checks(engine, request)
+    try:
+        return await _write_with_checks(engine, request)
+    finally:
+        leave()
+
+
+async def read[T](engine: Engine, request: Request[T]) -> T:
+    """Send a read behind the guarded writes that were made before it."""
+    (await await_turn(engine, request.due_ms))()
+    return await engine.call(request)
+
+
+async def await_turn(engine: Engine, due_ms: int | None) -> Callable[[], object]:
+    """Wait for the earlier calls under another client's hold; return what lets the next one go."""
+    guard = GUARD.get()
+    if guard is None or all(block.engine is engine for block in guard.blocks):
+        return tuple
+    line, turn = guard.blocks[0].lines.setdefault(id(engine), []), object()
+    line.append(turn)
+    try:
+        while ahead := line.index(turn):
+            await engine.sleep(ahead)
+        if engine.router is None and engine.core.state is not State.CONNECTED:
+            sync = requests.sync(b"/zookeeper", "/")  # it learns whether there are groups
+            sync.due_ms = due_ms
+            await engine.call(sync)
+    except BaseException:
+        line.remove(turn)
+        raise
+    return partial(line.remove, turn)
+
+
+async def _write_with_checks[T](engine: Engine, request: Request[T]) -> T:
     while True:
         request.guard = guard = require_holds(where_of(request.name, request.path))
         if not (blocks := _to_check(engine, guard, request)):
@@ -44,6 +84,8 @@ async def write[T](engine: Engine, request: Request[T]) -> T:
         multi = _checking(blocks, request)
         try:
             values = await engine.call(multi)
+        except UsageError, Unsupported:  # no transaction across groups takes it, as for an object
+            return await engine.call(request)
         except Refused as error:
             if (failure := await _failure_of(engine, blocks, multi, error)) is not None:
                 raise failure from None
@@ -54,8 +96,9 @@ async def write[T](engine: Engine, request: Request[T]) -> T:
 async def write_all[T](engine: Engine, asked: Sequence[Request[T]]) -> list[T | QuorateError]:
     """Pipeline writes under the caller's guard; return the result or error of each, in order."""
     try:
+        (await await_turn(engine, asked[0].due_ms))()
         guard = require_holds(where_of(asked[0].name, asked[0].path))
-    except HoldLostBefore as error:
+    except QuorateError as error:
         return [error] * len(asked)
     for request in asked:
         request.guard = guard

@@ -14,6 +14,7 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
 from quorate.client.guards import GUARD, require_holds
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.guarded import await_turn
 from quorate.client.values import OPEN_ACL, AclEntry, State
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.late_imports import late_import
@@ -58,7 +59,7 @@ class ObjectLink:
         if reads not in ("linearizable", "local"):
             raise UsageError(f'reads is "linearizable" or "local", not {reads!r}')
         engine.due(timeout_ms)  # refuses a wrong value now
-        self.path, self.has_session_leases = path, False
+        self.path, self.has_session_leases, self.is_lock = path, False, False
         self._client, self._engine, self._root = client, engine, root
         self._wire_path = encode_path(path, root)
         self._is_local, self._timeout_ms = reads == "local", timeout_ms
@@ -80,7 +81,8 @@ class ObjectLink:
         The session resends a command that is put off. This loop is for one that was parked.
         ``prepare`` gets each request and its token first.
         """
-        if prepare is None and GUARD.get() is not None:
+        # A permit that a lost block could not give back would stay taken as long as the session.
+        if prepare is None and GUARD.get() and not (self.is_lock and asked.startswith(b"release ")):
             return self._guarded_command(name, asked)
         engine, due_ms = self._engine, self._begin()
         callee = self._callees.get(name) or self._callee(name)
@@ -139,6 +141,7 @@ class ObjectLink:
                     noted.append((holder, request))
                     holder.writes[request] = partial(withdraw, holder, request, token, self._root)
 
+        (await_turn(self._engine, self._begin()))()
         try:
             return self.command(name, asked, prepare)
         finally:
@@ -233,10 +236,11 @@ class Handle[T]:
     def __init__(self, link: ObjectLink, cls: type[T]) -> None:
         with late_import():  # loads msgspec
             from quorate.objects.interface import interface_of  # noqa: PLC0415
-            from quorate.objects.shipped_leases import has_session_leases  # noqa: PLC0415
+            from quorate.objects.shipped_leases import class_with_holders, has_session_leases  # noqa: PLC0415
 
         self.__link, self.__interface = link, interface_of(cls)
         link.has_session_leases = has_session_leases(cls)
+        link.is_lock = class_with_holders(cls) not in ("", "Queue")
         for name, method in self.__interface.methods.items():
             setattr(self, name, _stub(link, self.__interface.name.encode(), method))
 
