@@ -20,9 +20,9 @@ def keeps_without_bound(patches):
 @pytest.mark.long
 @catches(keeps_without_bound)
 @pytest.mark.parametrize("remedy", ["start", "remove"])
-@in_virtual_time(nodes=2, spares=1)
+@in_virtual_time(nodes=2, spares=1, replica={"report_ms": 500})
 async def test_writes_wait_until_the_voter_is_back_or_removed(cluster, remedy):
-    """No write is lost meanwhile."""
+    """The leader says why, and no write is lost meanwhile."""
     group = cluster.groups[1]
     group.add_witness(3)
     await asyncio.sleep(3)
@@ -37,8 +37,9 @@ async def test_writes_wait_until_the_voter_is_back_or_removed(cluster, remedy):
                 await client.set("/a", VALUE, timeout_ms=60_000)
 
         writing = asyncio.ensure_future(write())
-        await asyncio.sleep(8)
+        await asyncio.sleep(12)
         assert not writing.done()
+        assert cluster.leader().replica.reporter.health.conditions[leader] == "blocked"
         group.restart(3 - leader) if remedy == "start" else group.remove_member(3 - leader)
         await writing
         assert (await client.exists("/a")).version == COUNT

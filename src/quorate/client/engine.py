@@ -31,7 +31,7 @@ from quorate.client.dialling import (
     shuffled_addresses,
 )
 from quorate.client.driver import FORKED, OPEN_ALREADY, Driver, Link, Loop, Owner
-from quorate.client.errors import ClientClosed
+from quorate.client.errors import ClientClosed, TimedOutBefore
 from quorate.client.guards import unguarded_context
 from quorate.client.hooks.pairing import JOB_CONTENDER
 from quorate.client.values import State
@@ -142,6 +142,16 @@ class Engine(Driver):
     def if_blocking(self, _call: Callable[[], Coroutine[Any, Any, T]], advice: str) -> T:
         """Raise ``UsageError(advice)``. The blocking client's engine makes the call instead."""
         raise UsageError(advice)
+
+    async def take_turn(self, lines: dict[int, Any], due_ms: int | None) -> Callable[[], object]:
+        """Wait behind this client's earlier calls in ``lines``; return what ends the turn."""
+        lock: asyncio.Lock = lines.get(id(self)) or lines.setdefault(id(self), asyncio.Lock())
+        try:
+            async with asyncio.timeout(None if due_ms is None else (due_ms - self.now_ms()) / 1000):
+                await lock.acquire()
+        except TimeoutError:
+            raise TimedOutBefore("an earlier write of this block has no answer yet") from None
+        return lock.release
 
     async def sleep(self, duration_ms: int) -> None:
         """Suspend the calling task for ``duration_ms``."""

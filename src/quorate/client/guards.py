@@ -26,14 +26,14 @@ class EnteredBlock(Block):
         engine: of the client that has the hold.
         has_ended: its exit has run, in whichever context.
         strangers: by id, the engines of clients that cannot see the holder's znode.
-        lines: by the id of another client's engine, its calls that are under way or wait.
+        lines: by the id of another client's engine, the lock that orders its calls.
     """
 
     def __init__(self, engine: Any, holder: ContenderCore) -> None:
         super().__init__(holder)
         self.engine, self.has_ended = engine, False
         self.strangers: dict[int, object] = {}
-        self.lines: dict[int, list[object]] = {}
+        self.lines: dict[int, Any] = {}
         self._pid = os.getpid()
         self._token: Token[None] | None = None
 

@@ -87,7 +87,9 @@ def _validate(cls: Any, text: str | bytes) -> Any:
 
 
 def _is_wrong_in_json(error: dict[str, Any]) -> bool:
-    """Whether a value has another type than JSON has for its field, or is no text or container."""
+    """Whether an error would also arise if the model had no such validator."""
+    if not error["type"].endswith(("_type", "is_instance_of")):
+        return True
     is_scalar = error["type"] in ("int_type", "float_type", "bool_type")
     return (is_scalar and error["loc"][-1:] != ("[key]",)) or isinstance(
         error["input"], int | float

@@ -207,7 +207,7 @@ class Replica(Replicated):
         """Run timers; ``now_ms`` is monotonic, ``wall_ms`` is Unix time for the date."""
         self._now_ms = now_ms
         self.engine.step(Tick(now_ms))
-        self._is_held_back = self.engine.is_held_back()
+        self._is_held_back = self.reporter.is_held_back = self.engine.is_held_back()
         if self.timekeeper.tick(now_ms, wall_ms, self.log_state):
             self._keep_time()
         if now_ms >= self._marks.due_ms:

@@ -85,7 +85,7 @@ class Reporter:
     ) -> None:
         self.due_ms = 0 if settings.report_ms else _NEVER_MS
         """When to call ``check``."""
-        self.is_disk_full = self.are_files_lost = False
+        self.is_disk_full = self.are_files_lost = self.is_held_back = False
         self.health = health.Health(settings.report_ms)
         self._node_id = node_id
         self._configuration = self._committed = configuration
@@ -347,7 +347,7 @@ class Reporter:
     ) -> tuple[tuple[int, str], ...]:
         """The worst sign against each member that shows one."""
         _, stored, committed = self._marks[0]
-        is_blocked = self.is_disk_full or engine.commit_index < stored
+        is_blocked = self.is_disk_full or self.is_held_back or engine.commit_index < stored
         peers = {peer.node_id: peer for peer in engine.peers if peer.is_active}
         before, self._advances = self._advances, {}
         found = []

@@ -76,4 +76,6 @@ async def test_another_clients_calls_in_a_block_keep_their_order_and_results(ann
         _, znode, _ = await asyncio.gather(bob.set("/d/x", b"new"), bob.get("/d/x"), mail.put(b""))
         assert znode.data == b"new"
         assert (await bob.exists("/d/q")).czxid > znode.stat.mzxid
+        *_, size = await asyncio.gather(bob.set("/d/x", b""), mail.put(b""), mail.size())
+        assert size == 2
         await bob.delete("/d", recursive=True)

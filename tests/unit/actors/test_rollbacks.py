@@ -180,3 +180,11 @@ def test_a_nested_field_that_cannot_be_kept_is_refused(
     old = project("Line", LINES["dataclass"])
     new, old = edited(old, "# more", "m: int = 0"), edited(old, *edit)
     assert_refused(Deployments(tmp_path).carry(new, old, "Line(1, 2)", roles=("actor",)), word)
+
+
+def test_a_field_may_have_the_name_of_pydantics_configuration(tmp_path: Path) -> None:
+    """It says nothing about a dataclass."""
+    line = "@dataclass\nclass Line:\n    n: int\n    model_config: str | None = None"
+    with Deployments(tmp_path).running(project("Line", line)) as code:
+        state = code.write("actor", code.value("Line(1)"))
+        assert code.read("actor", state).n == 1

@@ -80,9 +80,11 @@ class ObjectLink:
         The session resends a command that is put off. This loop is for one that was parked.
         ``prepare`` gets each request and its token first.
         """
-        # A permit that a lost block could not give back would stay taken as long as the session.
-        if prepare is None and GUARD.get() and not (self.is_lock and asked.startswith(b"release ")):
-            return await self._guarded_command(name, asked)
+        if prepare is None and GUARD.get() is not None:
+            (await await_turn(self._engine, self._begin()))()
+            # A permit that a lost block could not release would last as long as the session.
+            if not (self.is_lock and asked.startswith(b"release ")):
+                return await self._guarded_command(name, asked)
         engine, due_ms = self._engine, self._begin()
         callee = self._callees.get(name) or self._callee(name)
         while True:
@@ -140,7 +142,6 @@ class ObjectLink:
                     noted.append((holder, request))
                     holder.writes[request] = partial(withdraw, holder, request, token, self._root)
 
-        (await await_turn(self._engine, self._begin()))()
         try:
             return await self.command(name, asked, prepare)
         finally:
@@ -166,6 +167,8 @@ class ObjectLink:
     async def query(self, name: bytes, asked: bytes) -> bytes:
         """Send the encoded query ``asked`` to the class ``name``; return the encoded answer."""
         engine, due_ms, pause_ms = self._engine, self._begin(), PAUSE_MIN_MS
+        if GUARD.get() is not None:
+            (await await_turn(engine, due_ms))()
         began_ms, request = engine.now_ms(), calls.query(self._wire_path, self.path, name, asked)
         answer = await self._ask(request, due_ms)
         if answer[:1] != INACTIVE:

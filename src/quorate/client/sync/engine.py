@@ -235,6 +235,9 @@ class Engine(Environment):
         opening = self._owner(feed)
         opening.run(partial(feed_host.wait, opening.driver, feed, due_ms, for_batch))
 
+    def take_turn(self, _lines: object, _due_ms: int | None) -> Callable[[], object]:
+        return tuple  # the calls of one thread do not overlap
+
     def sleep(self, duration_ms: int) -> None:
         time.sleep(duration_ms / 1000)
 

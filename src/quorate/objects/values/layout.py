@@ -569,5 +569,5 @@ def _is_frozen(cls: Any) -> bool:
     return bool(
         getattr(getattr(cls, "__dataclass_params__", None), "frozen", False)
         or getattr(getattr(cls, "__attrs_props__", None), "is_frozen", False)
-        or getattr(cls, "model_config", {}).get("frozen")
+        or (hasattr(cls, "__pydantic_root_model__") and cls.model_config.get("frozen"))
     )

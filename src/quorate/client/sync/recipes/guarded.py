@@ -11,7 +11,6 @@ another client makes the calls of a block one after the other.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final, cast
 
 from quorate.client.core import requests
@@ -62,19 +61,16 @@ def await_turn(engine: Engine, due_ms: int | None) -> Callable[[], object]:
     guard = GUARD.get()
     if guard is None or all(block.engine is engine for block in guard.blocks):
         return tuple
-    line, turn = guard.blocks[0].lines.setdefault(id(engine), []), object()
-    line.append(turn)
-    try:
-        while ahead := line.index(turn):
-            engine.sleep(ahead)
-        if engine.router is None and engine.core.state is not State.CONNECTED:
-            sync = requests.sync(b"/zookeeper", "/")  # it learns whether there are groups
-            sync.due_ms = due_ms
+    leave = engine.take_turn(guard.blocks[0].lines, due_ms)
+    if engine.router is None and engine.core.state is not State.CONNECTED:
+        sync = requests.sync(b"/zookeeper", "/")  # it learns whether there are groups
+        sync.due_ms = due_ms
+        try:
             engine.call(sync)
-    except BaseException:
-        line.remove(turn)
-        raise
-    return partial(line.remove, turn)
+        except BaseException:
+            leave()
+            raise
+    return leave
 
 
 def _write_with_checks[T](engine: Engine, request: Request[T]) -> T:
