@@ -3,6 +3,7 @@
 import pytest
 
 from quorate.actors.core.activation import Activation
+from quorate.actors.core.record import CachedRecord
 from quorate.errors import BadInput
 from quorate.lab.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.lab.simulation.run import Run
@@ -94,6 +95,7 @@ def reloads_without_a_sync(patches):
         return original(self)
 
     original = patches.put(Activation, "_load", load)
+    patches.put(CachedRecord, "has_seen", lambda *_: True)  # the query would notice by itself
 
 
 @pytest.mark.long

@@ -16,7 +16,7 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Steps
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
-from quorate.lab.mutants.mutant import Group
+from quorate.lab.mutants.mutant import Group, replacing
 from quorate.protocol.job_record import RUNNING, JobRecord, Occurrence
 
 GROUP = Group("jobs", workload="jobs", faults=("none",))
@@ -36,7 +36,7 @@ def claims_without_the_guard(
     return original(self, record, old, None, *rest)
 
 
-@GROUP.mutant(JobCore, "_write", _JOBS)
+@GROUP.mutant(JobCore, "_write", _JOBS, also=[replacing(job, "_is_copy", lambda _: False)])
 def overwrites_a_newer_record(
     original: Any, self: JobCore, record: JobRecord, old: Znode | None, *rest: Any
 ) -> Any:
