@@ -43,7 +43,7 @@ def _change_options(command: Callable[..., None]) -> Callable[..., None]:
     type=click.Choice(["voter", "learner", "witness"]),
     default="voter",
     show_default=True,
-    help="A voter first catches up as a learner. A witness votes and keeps no data.",
+    help="A voter first catches up as a learner. A witness votes, and has no tree.",
 )
 @click.option(
     "--priority",

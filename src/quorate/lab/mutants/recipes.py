@@ -35,12 +35,6 @@ MERGING = Group("merging recipe", workload="merging", faults=("none",))
 _LOCKS, _JOBS, _CLIENT = "documentation: locks", "documentation: jobs", "documentation: client"
 
 
-@LOCKS.mutant(Driver, "on_closed", "documentation: sessions")
-def takes_a_reset_for_the_nodes_close(original: Any, *args: Any, **_: bool) -> None:
-    """The driver tells the session of a reset, after which the node's hang-up timer may run."""
-    original(*args)
-
-
 @LOCKS.mutant(Driver, "abandon", _LOCKS)
 def keeps_the_place_of_a_caller_that_left(original: Any, self: Driver, participant: Any) -> None:
     """The driver withdraws a waiter whose caller has timed out or was cancelled."""
@@ -139,10 +133,10 @@ async def adds_to_its_first_reading(self: Counter) -> int:
 
 
 @VALUES.mutant(Changes, "next", _CLIENT)
-async def waits_before_its_first_read(original: Any, self: Changes[Any]) -> Any:
+async def waits_before_its_first_read(original: Any, self: Changes[Any], **options: Any) -> Any:
     """An iterator over a value begins with the present one."""
     self._is_stale = False
-    return await original(self)
+    return await original(self, **options)
 
 
 @VALUES.mutant(Setting, "_is_reachable", _CLIENT)
