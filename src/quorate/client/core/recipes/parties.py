@@ -194,5 +194,5 @@ class PartyCore(Participant):
                 self._may_be_withdrawn = True
                 raise
             else:
-                return True
-        return self._has_znode
+                break
+        return self._has_znode  # another session may have deleted what a restore has brought back
