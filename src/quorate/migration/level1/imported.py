@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from quorate.migration.level1.instance import Level1Instance
+from quorate.objects.context import HERE
 from quorate.objects.declare import FIRST_BEHAVIOUR
 from quorate.objects.instance import Instance
 from quorate.objects.metering import STEPS_MAX
@@ -16,6 +17,14 @@ if TYPE_CHECKING:
 
 def replayed(active: ActiveClass, path: bytes, saved: Saved, call: bytes) -> Instance:
     """Repeat the commands since the object's last save; raises ``Unusable``."""
+    was_in_runner, HERE.is_in_runner = HERE.is_in_runner, False  # each call has its seed
+    try:
+        return _replayed(active, path, saved, call)
+    finally:
+        HERE.is_in_runner = was_in_runner
+
+
+def _replayed(active: ActiveClass, path: bytes, saved: Saved, call: bytes) -> Instance:
     if saved.version != active.code().version:
         raise Unusable(f"version {saved.version} of the class has saved it at feature level 1")
     is_first = active.is_in_runner and active.behaviour == FIRST_BEHAVIOUR
