@@ -253,10 +253,11 @@ def test_a_cluster_that_is_held_at_level_2_is_upgraded_under_load(tmp_path: Path
 
 
 def test_the_last_release_goes_on_in_a_directory_of_this_one(tmp_path: Path) -> None:
-    """It replays a log that began at level 3, so a cluster can go back."""
-    with SteadyCluster(tmp_path, 1, node_options(tmp_path)) as cluster:
+    """It replays what this release has written at level 3, so a cluster can go back."""
+    options = [*node_options(tmp_path), "--feature-level-max=3"]
+    with SteadyCluster(tmp_path, 1, options) as cluster:
         node = cluster.nodes[1]
-        for turn, environ in enumerate(({}, release_environ(LAST), {}), 1):
+        for turn, environ in enumerate((release_environ(LAST), {}) * 2, 1):
             node.environ = environ
             serve(node)
             assert [call(node, "/till Till.ring 1"), call(node, "/queue Queue.put b:x")] == [

@@ -11,13 +11,13 @@ import pytest
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
 from quorate.node.versions import LEVEL_VARIABLE, VARIABLE
 from quorate.protocol.peer import PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION_MIN
-from quorate.replication.log_state import LEVEL_MAX
+from quorate.replication.log_state import LEVEL_MAX, LEVEL_MIN
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 NEWEST = PEER_PROTOCOL_VERSION
-TOO_OLD = "the cluster feature level is 3, and the release of this node can apply 2 at most"
+TOO_OLD = "the cluster feature level is 4, and the release of this node can apply 3 at most"
 
 
 @pytest.mark.parametrize("oldest", range(PEER_PROTOCOL_VERSION_MIN, NEWEST + 1))
@@ -131,7 +131,7 @@ def test_a_node_of_an_older_release_cannot_join(tmp_path: Path) -> None:
     with SteadyCluster(tmp_path, 1) as cluster:
         cluster.start()
         old = cluster.newcomer(2)
-        change_release(old, LEVEL_MAX - 1)
+        change_release(old, LEVEL_MIN - 1)
         assert old.wait() == EXIT_SETTINGS
         assert "node 1 refuses: the release of node 2 is older than 0.3.0" in old.log
         change_release(old, LEVEL_MAX)
