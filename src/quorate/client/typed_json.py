@@ -80,7 +80,7 @@ def _validate(cls: Any, text: str | bytes) -> Any:
         return validate(text, strict=True)
     except ValueError as error:
         # After a validator of mode "before", strict mode refuses the JSON form of a date or a set.
-        found = error.errors() if hasattr(error, "errors") else []
+        found = getattr(error, "errors", list)()
         if not found or any(map(_is_wrong_in_json, found)):
             raise
     return validate(text)
@@ -146,7 +146,7 @@ def _unknown_keys(given: Any, value: Any, where: str) -> Iterator[tuple[str, str
             (key, given[key], getattr(value, fields[key], None)) for key in given if key in fields
         ]
         names = {fields[key] for key in given if key in fields}
-        read = value.model_fields_set if _may_rename_keys(type(value)) else names
+        read = getattr(value, "model_fields_set", names) if _may_rename_keys(type(value)) else names
         if len(given) > len(read) and (unknown := [key for key in given if key not in fields]):
             omitted = [key for key, name in fields.items() if name and name not in names | read]
             yield where, unknown[0], omitted

@@ -389,7 +389,8 @@ class Dispatch:
             if not request.sendings or (core is not None and core.state is not State.CONNECTED):
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
                 reason = f"the session in group {lost.group} has expired, or its holds were lost"
-                refusal = request.guard and not request.sendings and request.guard.refusal(request)
+                guard = None if request.sendings else request.guard
+                refusal = None if guard is None else guard.refusal(request)
                 if refusal and not request.is_settled:
                     entry = self._sessions.main(self._sessions.entry_group)
                     entry.traffic.finish(request, None, refusal)
