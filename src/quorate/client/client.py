@@ -1068,10 +1068,10 @@ class Client:
     def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> Awaitable[T]:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
-        if (guard := _guard()) is not None:
+        if _guard() is not None:
             if request.kind is _WRITE:
                 return write(self._engine, request)
-            if guard.engine is not self._engine:
+            if (guard := _guard()) and guard.engine is not self._engine:
                 return read(self._engine, request)
         return self._engine.call(request)
 
