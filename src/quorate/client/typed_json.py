@@ -80,7 +80,7 @@ def _validate(cls: Any, text: str | bytes) -> Any:
         return validate(text, strict=True)
     except ValueError as error:
         # After a validator of mode "before", strict mode refuses the JSON form of a date or a set.
-        found = getattr(error, "errors", list)()
+        found: list[dict[str, Any]] = getattr(error, "errors", list)()
         if not found or any(map(_is_wrong_in_json, found)):
             raise
     return validate(text)
