@@ -339,7 +339,7 @@ class Program:
         await self._pause()
         numbers = [await mine.put(data) for _ in range(1 + self._maybe(0.1))]
         await theirs.ack((job := await taking).receipt)
-        return numbers, job.data, await mine.size()
+        return [each - job.id for each in numbers], job.data, await mine.size()  # ids are zxids
 
     async def merging(self, path, data):
         path = f"/r/merging/{self.rng.getrandbits(48):x}"

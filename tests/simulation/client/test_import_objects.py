@@ -75,7 +75,7 @@ async def test_numbers_that_have_begun_anew_differ_and_the_advice_raises_them(cl
         saved = backup(cluster)
         last = await it.put(b"")
         await it.ack((await it.take()).receipt)
-    await client.delete("/app")
+    await client.set("/app", b"\x80")  # the empty state; a new object would begin higher
     await it.put(b"")
     await it.ack((await it.take()).receipt)
     assert "--overwrite" not in (await bring(cluster, saved)).advice
@@ -98,7 +98,7 @@ def test_equal_bytes_of_other_code_differ(other):
 @in_virtual_time(nodes=3, objects=(register(Queue),))
 async def test_costly_imports_rest_also_if_they_fail(cluster, client, last, first):
     """Commands go on, and all nodes store the same replies."""
-    await client.object("/app", Queue).put(b"")
+    job_id = await client.object("/app", Queue).put(b"")
     asked = [b"put " + msgpack.encode({"data": bytes(5_000)})] * 20 + [last + b" \x80"]
     saved = Saved(0, 1, b"\x80", [pack_call(each, 0, 0, 0) for each in asked])
     answers = await asyncio.gather(*[send(client, f"/{n}", b"Queue", saved) for n in range(3)])
@@ -108,7 +108,7 @@ async def test_costly_imports_rest_also_if_they_fail(cluster, client, last, firs
     replies = [[it.results.by_serial for it in s.sessions.values() if it.results] for s in states]
     assert replies[0] == replies[1] == replies[2] != [{}]
     assert states[0].throttle.until_us == states[1].throttle.until_us == states[2].throttle.until_us
-    assert await client.object("/app", Queue).put(b"") == 2
+    assert await client.object("/app", Queue).put(b"") == job_id + 1
 
 
 @pytest.mark.long

@@ -81,8 +81,9 @@ async def test_writes_behind_large_answers_succeed_in_order(client):
     for number in range(600):
         calls += [store.set("key", b"%d" % number), client.set("/plain", b"")]
     results = await asyncio.gather(*calls)
-    assert [job.id for job in results[:14]] == list(range(1, 15))
-    assert results[14::2] == [stat.version for stat in results[15::2]] == list(range(1, 601))
+    assert [job.id - results[0].id for job in results[:14]] == list(range(14))
+    assert [revision - results[14] for revision in results[14::2]] == list(range(600))
+    assert [stat.version for stat in results[15::2]] == list(range(1, 601))
 
 
 @pytest.mark.parametrize("groups", [1, 2])
@@ -125,7 +126,8 @@ async def test_the_order_outlasts_lost_replies_and_leaders(cluster, client, seed
             cluster.disconnect(client)
         if turn == seed:
             await cluster.restart()
-    assert [job.id for job in (await work)[:14]] == list(range(1, 15))
+    jobs = (await work)[:14]
+    assert [job.id - jobs[0].id for job in jobs] == list(range(14))
     assert await diary.read() == list(range(24))
 
 
@@ -168,7 +170,7 @@ async def test_a_command_keeps_its_place_while_its_class_or_its_parents_are_made
     store = client.object("/a/b/store", SharedKeyValue)
     calls = store.set("key", b""), client.create("/a/b/later"), store.set("key", b"")
     first, _, second = await asyncio.gather(*calls)
-    assert (first, second) == (1, 2)
+    assert second == first + 1
 
 
 @in_virtual_time(objects=CLASSES)

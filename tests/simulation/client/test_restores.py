@@ -32,7 +32,7 @@ from quorate.protocol import job_record
 from quorate.protocol.handshake import encode_connect
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
-from quorate.replication.log_state import LEVEL_MAX, LogState
+from quorate.replication.log_state import LEVEL_MIN, LogState
 from quorate.replication.restore_wait import RestoreWait
 from quorate.replication.zxid_floor import BLIND_STEP
 from quorate.service.limits import data_cap
@@ -318,6 +318,7 @@ def keeps_the_counters_of_the_backup(patches):
 
 def counts_from_one_in_new_objects(patches):
     patches.put(object_calls, "raised_above_floor", lambda _state, instance, *_: instance)
+    patches.put(object_calls, "above_deleted", lambda instance, *_: instance)
 
 
 @pytest.mark.long
@@ -375,9 +376,9 @@ def test_a_node_that_has_lost_its_gaps_gives_the_same_numbers(monkeypatch):
         forgetful = cluster.nodes()[0].replica
         forgetful.log_state.gaps = []
         forgetful._restore_wait.follow(forgetful.log_state)
-        serve_from(LEVEL_MAX)
+        serve_from(LEVEL_MIN)  # above it, the numbers of a new object need no floor
         for node in cluster.nodes():
-            node.replica.timekeeper.set_limits(LEVEL_MAX, 0)
+            node.replica.timekeeper.set_limits(LEVEL_MIN, 0)
         await until(lambda: b"KeyValue" in cluster.tree().state.classes)
         async with cluster.connect() as bob:
             revision = await bob.object("/k", SharedKeyValue).set("key", b"")

@@ -39,7 +39,7 @@ async def write[T](engine: Engine, request: Request[T]) -> T:
         else:
             request.guard = guard
             return await engine.call(request)
-    leave = await await_turn(engine, request.due_ms)
+    leave = await wait_for_turn(engine, request.due_ms)
     if engine.router is None:  # its session keeps the order
         leave()
         return await _write_with_checks(engine, request)
@@ -51,11 +51,11 @@ async def write[T](engine: Engine, request: Request[T]) -> T:
 
 async def read[T](engine: Engine, request: Request[T]) -> T:
     """Send a read behind the guarded writes that were made before it."""
-    (await await_turn(engine, request.due_ms))()
+    (await wait_for_turn(engine, request.due_ms))()
     return await engine.call(request)
 
 
-async def await_turn(engine: Engine, due_ms: int | None) -> Callable[[], object]:
+async def wait_for_turn(engine: Engine, due_ms: int | None) -> Callable[[], object]:
     """Wait for the earlier calls under another client's hold; return what lets the next one go."""
     guard = GUARD.get()
     if guard is None or all(block.engine is engine for block in guard.blocks):
@@ -92,7 +92,7 @@ async def _write_with_checks[T](engine: Engine, request: Request[T]) -> T:
 async def write_all[T](engine: Engine, asked: Sequence[Request[T]]) -> list[T | QuorateError]:
     """Pipeline writes under the caller's guard; return the result or error of each, in order."""
     try:
-        (await await_turn(engine, asked[0].due_ms))()
+        (await wait_for_turn(engine, asked[0].due_ms))()
         guard = require_holds(where_of(asked[0].name, asked[0].path))
     except QuorateError as error:
         return [error] * len(asked)

@@ -13,7 +13,7 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
 from quorate.client.guards import GUARD, require_holds
-from quorate.client.recipes.guarded import await_turn
+from quorate.client.recipes.guarded import wait_for_turn
 from quorate.client.values import OPEN_ACL, AclEntry, State
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.late_imports import late_import
@@ -81,7 +81,7 @@ class ObjectLink:
         ``prepare`` gets each request and its token first.
         """
         if prepare is None and GUARD.get() is not None:
-            (await await_turn(self._engine, self._begin()))()
+            (await wait_for_turn(self._engine, self._begin()))()
             # A permit that a lost block could not release would last as long as the session.
             if not (self.is_lock and asked.startswith(b"release ")):
                 return await self._guarded_command(name, asked)
@@ -168,7 +168,7 @@ class ObjectLink:
         """Send the encoded query ``asked`` to the class ``name``; return the encoded answer."""
         engine, due_ms, pause_ms = self._engine, self._begin(), PAUSE_MIN_MS
         if GUARD.get() is not None:
-            (await await_turn(engine, due_ms))()
+            (await wait_for_turn(engine, due_ms))()
         began_ms, request = engine.now_ms(), calls.query(self._wire_path, self.path, name, asked)
         answer = await self._ask(request, due_ms)
         if answer[:1] != INACTIVE:

@@ -40,7 +40,7 @@ def write[T](engine: Engine, request: Request[T]) -> T:
         else:
             request.guard = guard
             return engine.call(request)
-    leave = await_turn(engine, request.due_ms)
+    leave = wait_for_turn(engine, request.due_ms)
     if engine.router is None:  # its session keeps the order
         leave()
         return _write_with_checks(engine, request)
@@ -52,11 +52,11 @@ def write[T](engine: Engine, request: Request[T]) -> T:
 
 def read[T](engine: Engine, request: Request[T]) -> T:
     """Send a read behind the guarded writes that were made before it."""
-    (await_turn(engine, request.due_ms))()
+    (wait_for_turn(engine, request.due_ms))()
     return engine.call(request)
 
 
-def await_turn(engine: Engine, due_ms: int | None) -> Callable[[], object]:
+def wait_for_turn(engine: Engine, due_ms: int | None) -> Callable[[], object]:
     """Wait for the earlier calls under another client's hold; return what lets the next one go."""
     guard = GUARD.get()
     if guard is None or all(block.engine is engine for block in guard.blocks):
@@ -93,7 +93,7 @@ def _write_with_checks[T](engine: Engine, request: Request[T]) -> T:
 def write_all[T](engine: Engine, asked: Sequence[Request[T]]) -> list[T | QuorateError]:
     """Pipeline writes under the caller's guard; return the result or error of each, in order."""
     try:
-        (await_turn(engine, asked[0].due_ms))()
+        (wait_for_turn(engine, asked[0].due_ms))()
         guard = require_holds(where_of(asked[0].name, asked[0].path))
     except QuorateError as error:
         return [error] * len(asked)

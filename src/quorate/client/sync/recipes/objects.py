@@ -14,7 +14,7 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
 from quorate.client.guards import GUARD, require_holds
 from quorate.client.sync.engine import Engine
-from quorate.client.sync.recipes.guarded import await_turn
+from quorate.client.sync.recipes.guarded import wait_for_turn
 from quorate.client.values import OPEN_ACL, AclEntry, State
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.late_imports import late_import
@@ -82,7 +82,7 @@ class ObjectLink:
         ``prepare`` gets each request and its token first.
         """
         if prepare is None and GUARD.get() is not None:
-            (await_turn(self._engine, self._begin()))()
+            (wait_for_turn(self._engine, self._begin()))()
             # A permit that a lost block could not release would last as long as the session.
             if not (self.is_lock and asked.startswith(b"release ")):
                 return self._guarded_command(name, asked)
@@ -169,7 +169,7 @@ class ObjectLink:
         """Send the encoded query ``asked`` to the class ``name``; return the encoded answer."""
         engine, due_ms, pause_ms = self._engine, self._begin(), PAUSE_MIN_MS
         if GUARD.get() is not None:
-            (await_turn(engine, due_ms))()
+            (wait_for_turn(engine, due_ms))()
         began_ms, request = engine.now_ms(), calls.query(self._wire_path, self.path, name, asked)
         answer = self._ask(request, due_ms)
         if answer[:1] != INACTIVE:
