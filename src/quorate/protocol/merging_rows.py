@@ -11,7 +11,7 @@ word says how two values merge, so a node needs no class:
     field requests               Map[Count]
     replica 9f..                 17 1798761600   its last delta, and its log time in seconds
     replica ffffffffffffffff     0 1798761600    stands for lost updates, and never leaves
-    is closing                   1               also sealed, full
+    is closing                   1               also sealed, checked, full
 
 A delta has such lines too. In a list of changes, an empty value removes the row.
 
@@ -36,6 +36,8 @@ LOST: Final = REPLICA + LOST_ID
 """The row of a replica that never has a znode. It outlasts the rows of those that lost updates."""
 CLOSING: Final = b"is closing"
 SEALED: Final = b"is sealed"
+CHECKED: Final = b"is checked"
+"""Comes with the seal. Without it, a replica that closed during the seal may still have its row."""
 FULL: Final = b"is full"
 BOOKKEEPING: Final = (FIELD, REPLICA, b"is ")
 

@@ -169,7 +169,6 @@ async def test_a_value_that_has_gone_back_under_a_replica_is_incomplete(cluster,
 async def test_a_value_with_an_open_replica_cannot_be_set_or_deleted(ann, bob):
     """Neither alone nor in a transaction, so no threshold becomes false again."""
     usage = await counting(bob, 2)
-    await asyncio.sleep(30)  # for the feature level
     change = ann.transaction()
     change.set(PATH, b"")
     for write in (lambda: ann.set(PATH, b""), change.commit):
@@ -219,3 +218,15 @@ async def test_a_dropped_field_lets_both_releases_share_a_value(client, order):
         async with client.merging("/m", cls) as meter:
             meter.state.errors.add()
     assert (await meter.seal()).errors.so_far() == 2
+
+
+@in_virtual_time(replica={"level_offered": 3})
+async def test_a_seal_from_an_earlier_level_stays_final(cluster, ann, bob):
+    """Its rows prove no loss, since a replica could not leave a sealed value there."""
+    await counting(bob, 2)
+    with cluster.cut(bob):
+        await cluster.expire(bob)
+        sealed = await ann.merging(PATH, Usage).seal()
+        cluster.leader().replica.timekeeper.set_limits(4, 0)
+        await until(lambda: cluster.leader().replica.log_state.level == 4)
+        assert await ann.merging(PATH, Usage).seal() == sealed

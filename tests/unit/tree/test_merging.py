@@ -89,7 +89,12 @@ def test_a_replica_can_leave_a_sealed_value_from_level_4(caller, level):
     caller.do(exchange(SEAL, 0, CHECKS_LOSSES), exchange(ADD, 0, 1, ONE), exchange(JOIN, 1))
     caller.do(exchange(LEAVE, 0), exchange(JOIN, int(rows.LOST_ID, 16)))
     replica = rows.LOST if level == 4 else rows.REPLICA + b"0" * 16
-    assert list(stored(caller)) == [rows.CLOSING, rows.SEALED, replica]
+    assert list(stored(caller)) == [
+        *[rows.CHECKED] * (level == 4),
+        rows.CLOSING,
+        rows.SEALED,
+        replica,
+    ]
 
 
 @catches("seals-for-a-client-that-misses-losses")

@@ -129,7 +129,7 @@ def _would_miss_losses(state: State, document: Document, delta: Delta) -> bool:
     """Whether the caller of this seal would take a value that may lack updates for exact."""
     if state.level < LEVEL_WITH_LOST_REPLICAS or delta.number == CHECKS_LOSSES:
         return False
-    return bool(document.replicas() or document.get(rows.FULL))
+    return bool(document.get(rows.CHECKED) and (document.replicas() or document.get(rows.FULL)))
 
 
 def _take_step(
@@ -139,6 +139,8 @@ def _take_step(
         document.put(rows.CLOSING, b"1")
         if not any(document.get(key) for key in _with_session(state, path)):
             document.put(rows.SEALED, b"1")
+            if state.level >= LEVEL_WITH_LOST_REPLICAS:
+                document.put(rows.CHECKED, b"1")
         return
     key, record = rows.split(
         b"%b%b\t%d %d" % (rows.REPLICA, delta.replica, delta.number, now_seconds)

@@ -397,6 +397,9 @@ class Replica[T]:
 
 
 def _replicas_in(stored: rows.Rows) -> set[bytes]:
+    """The replicas that owe updates. A seal that did not check for losses stays final."""
+    if rows.SEALED in stored and rows.CHECKED not in stored:
+        return set()
     return {key for key in stored if key.startswith(rows.REPLICA)}
 
 
