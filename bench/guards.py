@@ -2,7 +2,7 @@
 
     python bench/guards.py 127.0.0.1:2181
 
-Rounds of both kinds alternate, and each line compares their medians. With several groups
+Rounds of both kinds alternate, and each line ends with the median ratio of a pair. With several groups
 (``quorate up --groups 2``) it also measures a lock that is in another group than its data.
 """
 
@@ -14,15 +14,17 @@ from statistics import median
 
 import quorate
 
-ROUNDS, CALLS = 21, 320
+ROUNDS, CALLS = 101, 64
+"""A round has so many calls of each task, so that taking the lock is no part of their time."""
 NEAR, FAR, LOCK = "/bench-guards/near", "/bench-guards/far", "/bench-guards/lock"
 VALUE = bytes(128)
 
 
-def report(name: str, plain: list[float], guarded: list[float]) -> None:
+def report(name: str, plain: list[float], guarded: list[float], tasks: int = 1) -> None:
     """Print the time of one call of either kind."""
-    outside, inside = median(plain) / CALLS * 1e6, median(guarded) / CALLS * 1e6
-    print(f"{name:44} {outside:7.1f} µs outside {inside:7.1f} µs inside {inside / outside:6.3f}")
+    outside, inside = (median(each) / CALLS / tasks * 1e6 for each in (plain, guarded))
+    ratio = median(one / other for one, other in zip(guarded, plain, strict=True))
+    print(f"{name:44} {outside:7.1f} µs outside {inside:7.1f} µs inside {ratio:6.3f}")
 
 
 def measure_blocking(client: quorate.SyncClient, name: str, path: str) -> None:
@@ -42,7 +44,7 @@ async def measure_asyncio(hosts: str, name: str, path: str, tasks: int) -> None:
     seconds: tuple[list[float], list[float]] = ([], [])
 
     async def write() -> None:
-        for _ in range(CALLS // tasks):
+        for _ in range(CALLS):
             await client.set(path, VALUE)
 
     async with quorate.connect(hosts) as client:
@@ -51,7 +53,7 @@ async def measure_asyncio(hosts: str, name: str, path: str, tasks: int) -> None:
                 began = time.perf_counter()
                 await asyncio.gather(*(write() for _ in range(tasks)))
                 seconds[turn % 2].append(time.perf_counter() - began)
-    report(f"{name}, asyncio with {tasks} at once", *seconds)
+    report(f"{name}, asyncio with {tasks} at once", *seconds, tasks)
 
 
 def main(hosts: str) -> None:

@@ -306,11 +306,14 @@ class Traffic:
             capacity, stop = self._hold_back(self._put_off, capacity, now_ms)
         body_bytes_max = self.request_bytes_max - wire.HEADS_BYTES_MAX
         hooks, numbering = self.hooks, self.numbering
+        passed: object = None  # the guard that was checked last; no hold ends during this loop
         while queue and capacity > 0:
             request = queue[0]
             if request is stop:
                 return
-            if request.is_settled or (request.guard is not None and self._is_refused(request)):
+            if request.guard is not passed and not (request.sendings or request.is_settled):
+                passed = None if self._is_refused(request) else request.guard
+            if request.is_settled:
                 pass
             elif len(request.body) > body_bytes_max:
                 self._refuse_as_too_large(request)
@@ -324,9 +327,7 @@ class Traffic:
                         self._has_waited = True
                         return
                     if request.callee is not None and numbering.known is False:
-                        self._may_rest = request
-                        if self._has_waited:
-                            self._renew_deadlines(now_ms)
+                        self._wait_behind(request, now_ms)
                     if request.is_ephemeral and request.origin is _CALLER:
                         self.has_ephemerals = True
                     if hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
@@ -336,6 +337,12 @@ class Traffic:
                 self.send(request)
                 capacity -= 1
             queue.popleft()
+
+    def _wait_behind(self, command: Request[Any], now_ms: int) -> None:
+        """Send no further write until this command, which a node may put off, is answered."""
+        self._may_rest = command
+        if self._has_waited:
+            self._renew_deadlines(now_ms)
 
     def _is_refused(self, request: Request[Any]) -> bool:
         """Fail an unsent write if one of its holds is lost; a sent one precedes their release."""

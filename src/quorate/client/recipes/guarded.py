@@ -8,7 +8,7 @@ only the hold's lease guards its writes. Transactions across groups keep no orde
 another client makes the calls of a block one after the other.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final, cast
 
@@ -29,7 +29,7 @@ _CREATES: Final = frozenset({OpCode.CREATE2, OpCode.CREATE_CONTAINER, OpCode.CRE
 _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
 
 
-async def write[T](engine: Engine, request: Request[T]) -> T:
+def write[T](engine: Engine, request: Request[T]) -> Awaitable[T]:
     """Send a write under the caller's guard, if it has one."""
     guard = GUARD.get()
     if guard is not None and guard.engine is engine:  # the common case, in few steps
@@ -38,7 +38,11 @@ async def write[T](engine: Engine, request: Request[T]) -> T:
                 break
         else:
             request.guard = guard
-            return await engine.call(request)
+            return engine.call(request)
+    return _write_in_turn(engine, request)
+
+
+async def _write_in_turn[T](engine: Engine, request: Request[T]) -> T:
     leave = await wait_for_turn(engine, request.due_ms)
     if engine.router is None:  # its session keeps the order
         leave()

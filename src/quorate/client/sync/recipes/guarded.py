@@ -40,6 +40,10 @@ def write[T](engine: Engine, request: Request[T]) -> T:
         else:
             request.guard = guard
             return engine.call(request)
+    return _write_in_turn(engine, request)
+
+
+def _write_in_turn[T](engine: Engine, request: Request[T]) -> T:
     leave = wait_for_turn(engine, request.due_ms)
     if engine.router is None:  # its session keeps the order
         leave()
