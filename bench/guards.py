@@ -2,8 +2,8 @@
 
     python bench/guards.py 127.0.0.1:2181
 
-Rounds of both kinds alternate, and each line ends with the median ratio of a pair. With several groups
-(``quorate up --groups 2``) it also measures a lock that is in another group than its data.
+Rounds of both kinds alternate, and each line ends with the median ratio of a pair. With several
+groups (``quorate up --groups 2``) it also measures a lock that is in another group than its data.
 """
 
 import asyncio

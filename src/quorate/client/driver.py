@@ -202,7 +202,7 @@ class Driver(Environment, ABC):
         self._pending_effects: deque[tuple[SessionCore, Effects]] = deque()
         self._timer: Timer | None = None
         self._timer_ms = 0
-        self._is_turn_due = False
+        self.is_turn_due = False
         # The last turn with replies had only one, so the next read need not wait for a batch.
         self._has_single_caller = False
         self._listeners: list[Inbox[State]] = []
@@ -351,7 +351,7 @@ class Driver(Environment, ABC):
         if self._has_single_caller and request.kind is _READ:
             self._has_single_caller = False
             self._turn()
-        elif not self._is_turn_due:
+        elif not self.is_turn_due:
             self._turn_soon()
         try:
             result: T = await future
@@ -694,8 +694,8 @@ class Driver(Environment, ABC):
     # ---- effects -------------------------------------------------------------------------------
 
     def _turn_soon(self) -> None:
-        if not self._is_turn_due:
-            self._is_turn_due = True
+        if not self.is_turn_due:
+            self.is_turn_due = True
             self.loop.call_soon(self._turn)
 
     def _time_out(self, request: Request[Any]) -> None:
@@ -723,7 +723,7 @@ class Driver(Environment, ABC):
 
     def _turn(self) -> None:
         """Perform the core's pending effects: connect, send, wake callers, and set the timer."""
-        self._is_turn_due = False
+        self.is_turn_due = False
         core = self.core
         if core.layout is not None:
             self._turn_routed()

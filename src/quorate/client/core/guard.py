@@ -11,6 +11,7 @@ Invariants:
 
 from typing import Any
 
+from quorate.client.core.lease import LEASE_ENDED
 from quorate.client.core.recipes.calls import ParkedCall
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import RETRY_MS, Stage, Steps
@@ -44,6 +45,8 @@ class Block:
         if self.verdict is not None:
             return self.verdict
         holder = self.holder
+        if holder.stage is Stage.HOLDING and not holder.is_sure(holder.core.now_ms):
+            return LEASE_ENDED
         # A block that has left threads running keeps its znode for them.
         is_kept = holder.stage is Stage.HOLDING or holder.is_at_work or holder.wants_out
         return holder.lost or ("" if is_kept else "the session has expired")
@@ -71,6 +74,8 @@ class Guard:
         for block in self.blocks:
             holder = block.holder
             if holder.core is not session or holder.stage is not Stage.HOLDING or block.verdict:
+                return False
+            if holder.is_unclaimed:
                 return False
         return True
 

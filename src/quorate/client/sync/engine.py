@@ -235,6 +235,8 @@ class Engine(Environment):
         opening = self._owner(feed)
         opening.run(partial(feed_host.wait, opening.driver, feed, due_ms, for_batch))
 
+    is_turn_due = False  # a caller may send its write itself
+
     def take_turn(self, _lines: object, _due_ms: int | None) -> Callable[[], object]:
         return tuple  # the calls of one thread do not overlap
 

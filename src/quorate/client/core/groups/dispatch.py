@@ -189,6 +189,8 @@ class Dispatch:
     def _is_guarded_in(self, core: SessionCore, write: Request[Any], call: _Call) -> bool:
         """Whether the write's holds would outlast it in this session. Fails it if one is lost."""
         assert write.guard is not None
+        if not call.pins and write.guard.is_kept_in(core):  # the session checks it once more
+            return True
         errors = [write.guard.refusal(write), *(pin.error for pin in (call.pins or {}).values())]
         if error := next(filter(None, errors), None):
             self._sessions.main(self._sessions.entry_group).traffic.finish(write, None, error)

@@ -16,6 +16,7 @@ from typing import Any, Final, cast
 from quorate.client.core import requests
 from quorate.client.core.draft import Part, created_stat
 from quorate.client.core.guard import refusal_of
+from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.requests import Multi, Request
 from quorate.client.errors import NoNode, Unsupported, where_of
 from quorate.client.guards import GUARD, ContextGuard, EnteredBlock, require_holds
@@ -26,6 +27,7 @@ from quorate.errors import QuorateError, Refused, UsageError
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
 
+_HOLDING: Final = Stage.HOLDING
 _CREATES: Final = frozenset({OpCode.CREATE2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL})
 _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
 
@@ -35,7 +37,11 @@ def write[T](engine: Engine, request: Request[T]) -> T:
     guard = GUARD.get()
     if guard is not None and guard.engine is engine:  # the common case, in few steps
         for block in guard.blocks:
-            if block.verdict is not None or not block.holder.sure_for_ms(engine.now_ms()):
+            holder = block.holder
+            if block.verdict is not None or holder.stage is not _HOLDING:
+                break
+            # A turn that is due looks at the lease before it sends, once for all its writes.
+            if not (engine.is_turn_due or holder.sure_for_ms(engine.now_ms())):
                 break
         else:
             request.guard = guard
