@@ -122,11 +122,16 @@ async def test_a_write_that_waits_for_a_connection_is_not_sent_after_the_loss(cl
         await task
 
 
+@pytest.mark.parametrize("is_turn_due", [False, True])
 @in_virtual_time()
-async def test_a_write_just_after_a_pause_is_refused_before_the_client_has_noticed(cluster, ann):
-    """The event loop has had no turn since the lease ran out."""
+async def test_a_write_just_after_a_pause_is_refused_before_the_client_has_noticed(
+    cluster, ann, is_turn_due
+):
+    """The event loop has had no turn since the lease ran out; in a burst, the turn finds that."""
     with pytest.raises(quorate.HoldLostMeanwhile):
         async with ann.lock("/l"):
+            if is_turn_due:
+                ann._engine._turn_soon()
             cluster.block(30)
             with pytest.raises(quorate.HoldLostBefore, match="did not confirm"):
                 await ann.create("/late")
