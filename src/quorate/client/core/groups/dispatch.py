@@ -83,17 +83,15 @@ class Dispatch:
     Attributes:
         sessions_with_ephemerals: the main sessions that have locks or other ephemeral znodes.
         deferred: the requests that wait here, for earlier requests or for a newer shard map.
-        needs_release: a deferred request may be ready, so the router must call ``release``.
     """
 
     def __init__(
         self, context: Context, sessions: Sessions, runner: ProcedureRunner, watches: Watches
     ) -> None:
         self.sessions_with_ephemerals: tuple[SessionCore, ...] = ()
-        self.needs_release = False
         self._context = context
         self._procedures, self._snapshots = Procedures(context), Snapshots(context)
-        self._pins = Pins(context, sessions, self._ask_for_release)
+        self._pins = Pins(context, sessions)
         self._sessions, self._runner, self._watches = sessions, runner, watches
         self._timeout_ms = sessions.entry.settings.request_timeout_ms
         self._calls: dict[Request[Any], _Call] = {}  # in the order of submission
@@ -131,7 +129,7 @@ class Dispatch:
             self._unpin(request, call, is_answered=False)
         if self._blocked or self.deferred:
             self.deferred.pop(request, None)
-            self.needs_release = True
+            self._sessions.needs_release = True
 
     def time_out(self, request: Request[Any]) -> None:
         """Fail a request whose timeout has passed, unless a procedure handles it."""
@@ -181,10 +179,6 @@ class Dispatch:
         request.deadline_ms = deadline_ms
 
     # ---- writes under holds --------------------------------------------------------------------
-
-    def _ask_for_release(self) -> None:
-        self.needs_release = True
-        self._sessions.main(self._sessions.entry_group)  # so that the router's turn goes on
 
     def _is_guarded_in(self, core: SessionCore, write: Request[Any], call: _Call) -> bool:
         """Whether the write's holds would outlast it in this session. Fails it if one is lost."""
@@ -335,7 +329,7 @@ class Dispatch:
             call.backoff_ms = min(max(2 * call.backoff_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
             call.retry_ms = self._sessions.now_ms + call.backoff_ms
         self.deferred[request] = call
-        self.needs_release = True
+        self._sessions.needs_release = True
 
     def must_wait(self, group: int) -> bool:
         """Whether a request for ``group`` could overtake one that may yet be rerouted there."""
@@ -347,7 +341,7 @@ class Dispatch:
 
     def release(self, *, is_new_map: bool) -> None:
         """Send, in order of submission, the deferred requests that are no longer blocked."""
-        self.needs_release = False
+        self._sessions.needs_release = False
         self._blocked.clear()
         for request, call in list(self._calls.items()):
             if request.is_settled or request.opcode == _SYNC:
@@ -418,7 +412,7 @@ class Dispatch:
     def tick(self) -> None:
         """Fail the waiting requests whose time is over; the others may be sent again."""
         for request, call in self.deferred.items():
-            self.needs_release = True
+            self._sessions.needs_release = True
             if request.deadline_ms <= self._sessions.now_ms:
                 group = f"group {self._target_of(request)}"
                 reason = (

@@ -12,7 +12,6 @@ Invariants:
     * a pin ends only after its writes are answered, or a later write of their session is
 """
 
-from collections.abc import Callable
 from itertools import count
 from typing import Any, Final
 
@@ -93,10 +92,10 @@ class Pin:
 
 
 class Pins:
-    """The pins of one client. ``on_change`` is called when one is prepared or has failed."""
+    """The pins of one client."""
 
-    def __init__(self, context: Context, sessions: Sessions, on_change: Callable[[], None]) -> None:
-        self._context, self._sessions, self._on_change = context, sessions, on_change
+    def __init__(self, context: Context, sessions: Sessions) -> None:
+        self._context, self._sessions = context, sessions
         self._latest: dict[tuple[ContenderCore, SessionCore], Pin] = {}
         self._numbers = count(-(1 << 62))
 
@@ -113,6 +112,11 @@ class Pins:
         core.expect_participants()  # so that a killed process's session ends soon here too
         self._context.spawn(self._run(pin))
         return pin
+
+    def _on_change(self) -> None:
+        """A pin is prepared or has failed, so the writes that wait for it can go on."""
+        self._sessions.needs_release = True
+        self._sessions.main(self._sessions.entry_group)  # so that the router's turn goes on
 
     def _run(self, pin: Pin) -> Procedure[None]:
         holder, context = pin.holder, self._context

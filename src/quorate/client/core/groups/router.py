@@ -272,7 +272,7 @@ class Router:
     def bypass(self) -> Bypass | None:
         """Let blocking callers use the sessions directly until ``deadline_ms``; None if busy."""
         sessions = self._sessions
-        if self._dispatch or self._dispatch.needs_release or self.is_closing:
+        if self._dispatch or self._sessions.needs_release or self.is_closing:
             return None
         return None if sessions.touched or sessions.claims else Bypass(sessions, self._dispatch)
 
@@ -309,7 +309,7 @@ class Router:
                 self._fail_unguarded_writes()
             if sessions.followed is not sessions.shards:
                 self._follow_map()
-            elif dispatch.needs_release:
+            elif sessions.needs_release:
                 dispatch.release(is_new_map=False)
             if self._states:
                 taken.append((self.entry, _NO_EFFECTS._replace(states=self._states)))

@@ -17,6 +17,7 @@ class Sessions(Siblings):
         claims: by group, how often a claim was wanted since the unfinished one began.
         state: the combined connection state that the application sees.
         is_over: the client is closed, so no further session connects.
+        needs_release: a deferred request may be ready, so the router must release such requests.
     """
 
     def __init__(self, entry: SessionCore, layout: Layout, now_ms: int) -> None:
@@ -29,7 +30,7 @@ class Sessions(Siblings):
             self.given[layout.group] = (entry.endpoint,)
         self.mains = {layout.group: entry}
         self.state = entry.state
-        self.is_over = False
+        self.is_over = self.needs_release = False
         self.claims: dict[int, int] = {}
         self._commits: dict[int, SessionCore] = {}
         self._checks: dict[int, SessionCore] = {}
