@@ -124,7 +124,9 @@ def enable_policy(operator: str) -> None:
         assert done.returncode == 0, done.stderr
 
 
-def upgrade(cluster: Cluster, directory: Path, advance: Callable[[], None]) -> None:
+def upgrade(
+    cluster: Cluster, directory: Path, advance: Callable[[], None], level: int = LEVEL_MAX
+) -> None:
     """Each release leads the other for a time, and the last old node ends by kill -9."""
     leader, (first, last) = cluster.leader(), cluster.followers()
     admin = f"--admin {HOST}:{first.admin_port} --admin-token-file {directory / 'tokens'}"
@@ -135,6 +137,7 @@ def upgrade(cluster: Cluster, directory: Path, advance: Callable[[], None]) -> N
         else:
             assert node.terminate() == 0
         node.environ, node.options = {}, [each for each in node.options if each != HELD]
+        node.options += [f"--feature-level-max={level}"] * (level < LEVEL_MAX)
         node.start()
         wait_caught_up(cluster, node)
         if node is leader:
@@ -142,7 +145,7 @@ def upgrade(cluster: Cluster, directory: Path, advance: Callable[[], None]) -> N
             wait_level([first, leader, last], 3)  # whatever the last old node has set
         advance()
     cluster.wait_serving()
-    wait_level([first, leader, last], LEVEL_MAX)
+    wait_level([first, leader, last], level)
 
 
 def wait_caught_up(cluster: Cluster, node: Node) -> None:
@@ -228,7 +231,7 @@ def test_groups_with_a_policy_are_upgraded_under_load(tmp_path: Path) -> None:
         team = url(tmp_path, "ann", f"{groups.servers}/team")
         with old_program(tmp_path, team) as old:
             old.begin(groups[2])
-            upgrade(groups[2], tmp_path, old.advance)
+            upgrade(groups[2], tmp_path, old.advance, level=3)  # so that both have the same Queue
             with quorate.connect_sync(team) as client:
                 client.move("/far", group=1)
                 old.advance()

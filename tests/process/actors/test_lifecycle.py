@@ -31,6 +31,7 @@ async def test_gr_5_an_idle_actor_leaves_memory_and_comes_back(on):
 MORTAL = """
 import asyncio, dataclasses, sys, quorate
 
+@quorate.named("Meter")
 @dataclasses.dataclass
 class Meter:
     count: int = 0

@@ -107,12 +107,13 @@ async def test_an_exception_is_logged_and_the_next_occurrence_runs(site, ann, ca
 
 @behaviour()
 async def test_the_job_outlives_its_znodes(site, ann, caplog):
-    """It goes on after its whole path was deleted, and says that the record was."""
+    """It goes on after its record and its contender were deleted, and says that the record was."""
     gate = Gate()
     async with ann.job(PATH, gate, every_ms=20):
         first = await site.in_thread(gate.next)
         await site.move()
-        await ann.delete(PATH, recursive=True)
+        for name in await ann.children(PATH):
+            await ann.delete(f"{PATH}/{name}", missing_ok=True)
         gate.may_end.set()
         assert (await site.in_thread(gate.next)).due > first.due
     assert "its record was deleted" in caplog.text

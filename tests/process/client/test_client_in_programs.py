@@ -72,8 +72,9 @@ def test_only_a_session_with_recipes_ends_with_its_process(server, client):
     """Even if a forked child lives on; other sessions last for their timeout."""
     program = """
         def connect(**options):
-            return quorate.connect_sync(HOSTS, session_timeout_ms=60_000, **options).open()
-        plain, patient, holder = connect(), connect(hangup_timeout_ms=0), connect()
+            return quorate.connect_sync(HOSTS, **{"session_timeout_ms": 60_000} | options).open()
+        plain, holder = connect(), connect()
+        patient = connect(hangup_timeout_ms=0, session_timeout_ms=20_000)  # the clean-up waits
         plain.create("/outlives", ephemeral=True)
         patient.lock("/kept").acquire()
         holder.lock("/freed").acquire()

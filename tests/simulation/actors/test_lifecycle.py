@@ -15,6 +15,7 @@ from simulation.actors.stage import staged
 from support.no_cycles import without_the_collector
 
 
+@quorate.named("Meter")
 @dataclass
 class Meter:
     count: int = 0

@@ -118,6 +118,17 @@ async def test_a_forced_delete_returns_only_when_the_holder_has_left(ann, bob):
         await holder
 
 
+@pytest.mark.long
+@in_virtual_time()
+async def test_a_forced_delete_outlasts_the_session_of_a_silent_holder(cluster, bob):
+    """That session is longer than the deleter's request timeout."""
+    async with cluster.connect(session_timeout_ms=50_000) as ann:
+        await ann.lock("/app/lock").acquire()
+        with cluster.cut(ann):
+            await bob.delete("/app", recursive=True, force=True)
+    assert await bob.exists("/app") is None
+
+
 @in_virtual_time()
 async def test_force_alone_is_refused(ann):
     """It would do nothing."""

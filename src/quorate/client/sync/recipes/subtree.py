@@ -15,6 +15,7 @@ from quorate.client.sync.recipes.guarded import write_all
 from quorate.client.values import Stat
 from quorate.errors import QuorateError
 from quorate.objects.wire import DESCRIBE, RESULT
+from quorate.protocol.extensions import BROKEN
 from quorate.protocol.recipe_layout import BREAKABLE, EXCLUSIVE, SHARED, queue
 
 if TYPE_CHECKING:
@@ -34,6 +35,9 @@ class Subtree:
         path: the top, which the caller deletes.
         condition: a check that every write must pass.
         due_ms: the call's deadline.
+
+    Attributes:
+        awaits_holders: the last pass has found only contenders that were told to leave before.
     """
 
     def __init__(
@@ -47,6 +51,7 @@ class Subtree:
     ) -> None:
         self._client, self._engine, self._root, self._path = client, engine, root, path
         self._condition, self._due_ms = condition, due_ms
+        self.awaits_holders = False
 
     def clear(self, *, force: bool) -> list[Any]:
         """Delete the descendants, deepest first; return the outcome of each write.
@@ -63,6 +68,7 @@ class Subtree:
         in_use = [each for each, stat in stats.items() if self._is_in_use(each, stat)]
         if in_use and not force:
             raise self._refusal(in_use[0], "part of a lock, or another session's ephemeral znode")
+        self.awaits_holders = {stats[each].cversion for each in in_use} == {BROKEN}
         held = self._held_objects(stats)
         if held and not force:
             raise self._refusal(next(iter(held)), "an object with holders")
