@@ -17,8 +17,8 @@ from functools import partial
 from types import MappingProxyType
 from typing import Any, Final
 
+from quorate.late_imports import late_import
 from quorate.objects.running import Unusable
-from quorate.objects.values.format import Unfit
 from quorate.objects.wire import CALL_HEAD, NO_CALL, PARKED, RESULT, SESSION_LEASE_MS
 
 RETRY_MS: Final = 500
@@ -183,14 +183,24 @@ def _fields_of(instance: Any) -> Any:
         return None
     try:
         if instance.is_outdated:
-            code = instance.active.code()
-            view = code.layout.load_as_views(instance.base())[0]
-            # An edit may have added the base class; the stored object then has no holders.
-            needed = _FIELDS.get(class_with_holders(code.cls), ("owner",))
-            return view if all(hasattr(view, name) for name in needed) else None
+            return _stored_fields_of(instance)
         return instance.followed_object() if instance.is_stored else instance.live_object()
-    except Unusable, Unfit:
+    except Unusable:
         return None
+
+
+def _stored_fields_of(instance: Any) -> Any:
+    """Those of an outdated object; None if it is from before its class gained that base."""
+    with late_import():  # loads msgspec, which the playground lacks
+        from quorate.objects.values.format import Unfit  # noqa: PLC0415
+
+    code = instance.active.code()
+    try:
+        view = code.layout.load_as_views(instance.base())[0]
+    except Unfit:
+        return None
+    needed = _FIELDS.get(class_with_holders(code.cls), ("owner",))
+    return view if all(hasattr(view, name) for name in needed) else None
 
 
 def _shipped_class(instance: Any) -> str:
