@@ -28,6 +28,8 @@ from support.releases import LAST
 
 PROGRAMS = Path(__file__).parent / LAST / "programs"
 SECONDS_MAX = 240
+UPGRADE_STEPS = {"nightly.sh": ("rm -r /locks/job", "rm -r --force /locks/job")}
+"""The edits that the changelog asks for, by program."""
 pytestmark = pytest.mark.process
 
 
@@ -41,6 +43,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def run(program: Path, directory: Path, *arguments: str, **environ: str) -> None:
     """Run a copy of it, as its users would: with ``quorate`` among the commands."""
     shutil.copytree(program.parent, directory, dirs_exist_ok=True)
+    if step := UPGRADE_STEPS.get(program.name):
+        (directory / program.name).write_text(program.read_text().replace(*step))
     command = directory / "bin" / "quorate"
     command.parent.mkdir()
     command.write_text(f'#!/bin/sh\nexec {shlex.join(quorate_command())} "$@"\n')

@@ -17,9 +17,11 @@ from quorate.cli.snapshot import bundle
 from quorate.consensus.entry import ANY_INDEX, Entry
 from quorate.errors import CorruptData, StorageError, UsageError
 from quorate.events import OLD_CALLS
+from quorate.migration.released_classes import find_for_offered
 from quorate.node.objects.environment import Environment
 from quorate.node.objects.kept_code import KeptClasses
 from quorate.node.settings.object_settings import parse_classes
+from quorate.objects.classes import ObjectClass
 from quorate.objects.host import Host
 from quorate.recording.rewind import BEGINNING, Base, Rewind, Until, base_of, commit_in
 from quorate.replication.old_levels import LEVEL_WITH_RUNNERS
@@ -102,7 +104,13 @@ class Past:
         with naming("--objects"):
             classes = parse_classes(objects)
         kept = KeptClasses(directory, is_program=False)
-        self.make_host = partial(Host, classes, kept.find)
+
+        def find(name: bytes, fingerprint: int, is_level_1: bool = False) -> ObjectClass | None:
+            """A directory that keeps no code may need a shipped class of an earlier release."""
+            found = kept.find(name, fingerprint, is_level_1)
+            return found or find_for_offered(classes, name, fingerprint)
+
+        self.make_host = partial(Host, classes, find)
         disk = ReadOnlyDisk(directory, may_be_used=True)
         identity = load_identity(disk)
         if identity is None:
