@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.actors.serving import Worker, worker
 from quorate.client.actors.host import host_of
+from quorate.client.core.actors.fibers import Steps
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.driver import Link, Owner
 from quorate.client.engine import Engine
@@ -19,6 +20,7 @@ from quorate.lab.simulation.workloads.actors.account import OUTSIDE, Account, Ac
 from quorate.lab.simulation.workloads.actors.connections import TcpStack
 from quorate.lab.simulation.workloads.actors.steps import CONNECTION_FAULTS
 from quorate.lab.simulation.workloads.programs import session_settings
+from quorate.protocol.actor_layout import Actor
 
 if TYPE_CHECKING:
     from quorate.lab.simulation.workloads.actors.bank import Bank
@@ -36,6 +38,7 @@ class ActorProcess(ClientProcess):
         worker: its worker, once that has joined the others.
         stopping_us: when it got SIGTERM; None if it has not.
         is_closing: it has begun to close its client.
+        delays_ms: by entry, the delays of the messages that it has sent.
     """
 
     worker: Worker | None = None
@@ -51,6 +54,8 @@ class ActorProcess(ClientProcess):
         host.partitions = bank.checker.partitions
         vars(host).update(report=self._on_warning)  # for the checks, as is the next line
         vars(host).update(date_ms=partial(self._note_date, host.date_ms))
+        store, self.delays_ms = host.caller.store, dict[int, int]()
+        vars(store).update(read_date=partial(self._note_cluster_date, store.read_date))
         self._serving = self.spawn(self._serve) if number == 1 or "caller" not in options else None
 
     @property
@@ -150,6 +155,13 @@ class ActorProcess(ClientProcess):
 
     def _note_date(self, read_ms: Callable[[], int]) -> int:
         self._latest_date_ms = max(self._latest_date_ms, date_ms := read_ms())
+        return date_ms
+
+    def _note_cluster_date(self, read: Callable[[Actor], Steps[int]], actor: Actor) -> Steps[int]:
+        """A client's delay counts from the cluster's date, which may be behind its own."""
+        date_ms = yield from read(actor)
+        for entry, delay_ms in self.delays_ms.items():
+            self.on_delayed(entry, date_ms + delay_ms)
         return date_ms
 
     def on_delayed(self, entry: int, due_ms: int) -> None:

@@ -24,6 +24,7 @@ async def call(process: ActorProcess, order: Order, step: ParsedStep) -> object:
     if order.is_mail and step.verb == "deposit" and order.is_delayed:
         delay_ms = step.options["delay"] // MS
         process.on_delayed(order.entry, process.host.date_ms() + delay_ms)
+        process.delays_ms[order.entry] = delay_ms
     account = process.client.actor(
         order.key,
         Account,
