@@ -36,7 +36,7 @@ class Subtree:
         due_ms: the call's deadline.
 
     Attributes:
-        awaits_holders: the last pass has found only contenders that were told to leave before.
+        waits_for_holders: the last pass has found only contenders that were told to leave before.
     """
 
     def __init__(
@@ -50,7 +50,7 @@ class Subtree:
     ) -> None:
         self._client, self._engine, self._root, self._path = client, engine, root, path
         self._condition, self._due_ms = condition, due_ms
-        self.awaits_holders = False
+        self.waits_for_holders = False
 
     async def clear(self, *, force: bool) -> list[Any]:
         """Delete the descendants, deepest first; return the outcome of each write.
@@ -67,7 +67,7 @@ class Subtree:
         in_use = [each for each, stat in stats.items() if self._is_in_use(each, stat)]
         if in_use and not force:
             raise self._refusal(in_use[0], "part of a lock, or another session's ephemeral znode")
-        self.awaits_holders = {stats[each].cversion for each in in_use} == {BROKEN}
+        self.waits_for_holders = {stats[each].cversion for each in in_use} == {BROKEN}
         held = await self._held_objects(stats)
         if held and not force:
             raise self._refusal(next(iter(held)), "an object with holders")

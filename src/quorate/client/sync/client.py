@@ -542,7 +542,7 @@ class Client:
                     races = races or Races(self._engine, due_ms)  # the first pass is no race
                 below = Subtree(self, self._engine, self._root, path, condition, due_ms)
                 answers = below.clear(force=force)
-                if below.awaits_holders:  # no race: that ends with their sessions at the latest
+                if below.waits_for_holders:  # no race: that ends with their sessions at the latest
                     races = None
                 has_started |= not all(isinstance(each, DidNotHappen) for each in answers)
                 _raise_unless_race(answers)
