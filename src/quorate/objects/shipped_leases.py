@@ -120,6 +120,12 @@ def class_with_holders(cls: type) -> str:
     return ""
 
 
+def class_for_imports(cls: type) -> str:
+    """The class with holders, or else with ``COUNTERS``, that a class is or inherits from."""
+    shipped = (base.__name__ for base in cls.__mro__ if base.__module__.startswith(_PACKAGE))
+    return class_with_holders(cls) or next(filter(COUNTERS.__contains__, shipped), "")
+
+
 def has_session_leases(cls: type) -> bool:
     """Whether a class is or inherits from one whose leases can last as long as a session."""
     return class_with_holders(cls) in _WITH_SESSIONS

@@ -40,8 +40,6 @@ _WORK: Final = {
 }
 _IN_FOLDERS: Final = (Role.MESSAGE, Role.FAILED, Role.ALARM)
 _BOOKKEEPING: Final = (Role.RECEIPT, Role.RECORDS)
-# The cluster names only the classes with holders, and this one has none.
-_KEY_VALUE: Final = {"items", "revision", "size_bytes"}
 _HOLDS: Final = {  # of ``objects/blocking.py``: the field that shows a hold, and its value without
     "Lock": ("owner", None),
     "BoundedSemaphore": ("taken", 0),
@@ -87,7 +85,7 @@ class Present(NamedTuple):
 
     Attributes:
         saved: an object's state.
-        kind: the class with holders that the object's class is or inherits from.
+        kind: the class with holders, or ``KeyValue``, that the object's class is or inherits from.
     """
 
     data: bytes
@@ -96,6 +94,11 @@ class Present(NamedTuple):
     class_name: str = ""
     saved: Saved | None = None
     kind: str = ""
+
+    @property
+    def can_have_holders(self) -> bool:
+        """Whether it is a lock, semaphore, barrier or queue."""
+        return self.kind not in ("", "KeyValue")
 
 
 class Plan(NamedTuple):
@@ -235,12 +238,6 @@ def _record_in(item: Item, data: bytes | None) -> Record | None:
     return actor_records.decode(data or b"", Record) if item.role is Role.ACTOR else None
 
 
-def _shipped_class(it: Object, kind: str) -> str:
-    if kind:
-        return kind if kind in COUNTERS else ""
-    return "KeyValue" if set(msgpack.decode(it.saved.base)) >= _KEY_VALUE else ""
-
-
 # ---- what to do with a znode that exists ---------------------------------------------------------
 
 
@@ -299,7 +296,7 @@ def differences(item: Item, present: Present) -> list[str]:
 
 def _is_same_state(it: Object, present: Present) -> bool:
     """The numbers that an import raises may be higher now, but not lower."""
-    saved, name, own = it.saved, _shipped_class(it, present.kind), present.saved
+    saved, name, own = it.saved, present.kind if present.kind in COUNTERS else "", present.saved
     # Other code may mean something else by the same bytes.
     is_known = it.class_name == name or (own and saved.shape in (0, own.shape))
     if saved.calls or (own and (saved.version != own.version or not is_known)):

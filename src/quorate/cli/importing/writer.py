@@ -247,7 +247,7 @@ class Writer:
     def _why_data_stays(self, item: Item, present: Present) -> str:
         if choices.is_job(item.path, present):
             return "a job has its present record there, which is never overwritten"
-        if present.kind:
+        if present.can_have_holders:
             return (
                 "it may have holders, and is never overwritten. If it was made anew, its numbers "
                 "may repeat: stop its users, delete it, and import it. To keep both states, "
