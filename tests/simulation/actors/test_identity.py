@@ -13,6 +13,7 @@ from quorate.client.actors.descriptions import description_of
 from quorate.client.core.actors import identity
 from quorate.objects.interface import interface_of
 from simulation.actors.stage import staged, staged_in_two_groups
+from support.mutants import catches
 
 
 @pytest.fixture
@@ -141,6 +142,23 @@ async def test_a_rewritten_class_can_be_rolled_back(on, define):
         worker = await on.worker(cls)
         assert await (await on.connect()).actor("ann", old).add() == count
         await worker.close()
+
+
+def takes_a_namesake_for_a_moved_class(patches):
+    patches.put(identity, "moved_from", lambda *_: None)
+
+
+@catches(takes_a_namesake_for_a_moved_class)
+@staged
+async def test_a_class_from_another_module_must_say_that_it_has_moved(on, define):
+    """Another application's class could have the same name, fields and methods."""
+    worker = await on.worker(define())
+    await on.client.actor("ann", define()).add()
+    await worker.close()
+    with pytest.raises(quorate.InvalidClass, match=r'named\("Account"\)'):
+        await on.worker(define("bank"))
+    await on.worker(moved := define("bank", above="@quorate.named('Account')"))
+    assert await on.client.actor("ann", moved).add() == 2
 
 
 @pytest.mark.parametrize(("module", "name", "count"), [("billing", "Account", 2), ("b", "Till", 1)])

@@ -3,12 +3,14 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import ContextVar
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from quorate.actors.serving import Worker, worker
 from quorate.client.actors.host import host_of
 from quorate.client.core.actors.fibers import Steps
+from quorate.client.core.actors.store import Store
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.driver import Link, Owner
 from quorate.client.engine import Engine
@@ -30,6 +32,9 @@ CALL_TIMEOUT_MS: Final = 5_000
 RESTART_US: Final = 20 * MS
 UNNOTICED_MS_MAX: Final = 3_600_000
 
+DELAYED: Final[ContextVar[tuple[int, int]]] = ContextVar("delayed")
+"""The entry and the delay of the message that the current task sends."""
+
 
 class ActorProcess(ClientProcess):
     """One start of a client's program, with the options of a ``settings`` step.
@@ -38,7 +43,6 @@ class ActorProcess(ClientProcess):
         worker: its worker, once that has joined the others.
         stopping_us: when it got SIGTERM; None if it has not.
         is_closing: it has begun to close its client.
-        delays_ms: by entry, the delays of the messages that it has sent.
     """
 
     worker: Worker | None = None
@@ -54,8 +58,8 @@ class ActorProcess(ClientProcess):
         host.partitions = bank.checker.partitions
         vars(host).update(report=self._on_warning)  # for the checks, as is the next line
         vars(host).update(date_ms=partial(self._note_date, host.date_ms))
-        store, self.delays_ms = host.caller.store, dict[int, int]()
-        vars(store).update(read_date=partial(self._note_cluster_date, store.read_date))
+        store = host.caller.store
+        vars(store).update(read_date=lambda actor: self._note_due(store, actor, DELAYED.get()))
         self._serving = self.spawn(self._serve) if number == 1 or "caller" not in options else None
 
     @property
@@ -157,11 +161,11 @@ class ActorProcess(ClientProcess):
         self._latest_date_ms = max(self._latest_date_ms, date_ms := read_ms())
         return date_ms
 
-    def _note_cluster_date(self, read: Callable[[Actor], Steps[int]], actor: Actor) -> Steps[int]:
+    def _note_due(self, store: Store, actor: Actor, delayed: tuple[int, int]) -> Steps[int]:
         """A client's delay counts from the cluster's date, which may be behind its own."""
-        date_ms = yield from read(actor)
-        for entry, delay_ms in self.delays_ms.items():
-            self.on_delayed(entry, date_ms + delay_ms)
+        date_ms = yield from Store.read_date(store, actor)
+        entry, delay_ms = delayed
+        self.on_delayed(entry, date_ms + delay_ms)
         return date_ms
 
     def on_delayed(self, entry: int, due_ms: int) -> None:

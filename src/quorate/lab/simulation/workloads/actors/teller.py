@@ -9,7 +9,7 @@ from quorate.errors import DidNotHappen
 from quorate.lab.simulation.checks.actors import ActorChecker, Leg, Order
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.workloads.actors.account import Account
-from quorate.lab.simulation.workloads.actors.process import ActorProcess
+from quorate.lab.simulation.workloads.actors.process import DELAYED, ActorProcess
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.protocol import actor_records as records
 
@@ -23,8 +23,7 @@ async def call(process: ActorProcess, order: Order, step: ParsedStep) -> object:
     arguments, delay_ms = _prepare(order, step), 0
     if order.is_mail and step.verb == "deposit" and order.is_delayed:
         delay_ms = step.options["delay"] // MS
-        process.on_delayed(order.entry, process.host.date_ms() + delay_ms)
-        process.delays_ms[order.entry] = delay_ms
+        DELAYED.set((order.entry, delay_ms))
     account = process.client.actor(
         order.key,
         Account,
