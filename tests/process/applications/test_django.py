@@ -5,7 +5,7 @@ import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-import httpx
+import httpx2
 import pytest
 
 import quorate
@@ -34,7 +34,7 @@ def test_the_shop_answers_the_four_questions_and_traces_an_order(shop, hosts):
 
     def order(customer, key):
         url, headers = f"http://{address}/orders/{customer}/tea", {"Idempotency-Key": key}
-        return httpx.post(url, headers=headers, timeout=PATIENCE, trust_env=False, verify=False)
+        return httpx2.post(url, headers=headers, timeout=PATIENCE, trust_env=False, verify=False)
 
     def paid(customer, key):
         return shop.wait(
