@@ -542,7 +542,7 @@ class Client:
         condition = None if if_unchanged is None else condition_of(wire_path, path, if_unchanged)
         if force and not recursive:
             raise UsageError(f"delete {shown_path(path)}: force=True needs recursive=True")
-        has_started, races = False, None
+        has_started, races, below = False, None, None
         try:
             while True:
                 request = requests.delete(wire_path, path, version)
@@ -556,7 +556,7 @@ class Client:
                     if not recursive or (races is not None and races.is_over()):
                         raise
                     races = races or Races(self._engine, due_ms)  # the first pass is no race
-                below = Subtree(self, self._engine, self._root, path, condition, due_ms)
+                below = below or Subtree(self, self._engine, self._root, path, condition, due_ms)
                 answers = await below.clear(force=force)
                 if below.waits_for_holders:  # no race: that ends with their sessions at the latest
                     races = None
@@ -1070,7 +1070,7 @@ class Client:
     def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> Awaitable[T]:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
-        if _guard() is not None:
+        if _guard() is not None or self._engine.strays:
             if request.kind is _WRITE:
                 return write(self._engine, request)
             if (guard := _guard()) and guard.engine is not self._engine:
@@ -1092,7 +1092,7 @@ class Client:
     ) -> list[T | QuorateError]:
         for request in asked:
             request.due_ms = due_ms
-        if asked and asked[0].kind is _WRITE and _guard() is not None:
+        if asked and asked[0].kind is _WRITE and (_guard() is not None or self._engine.strays):
             return await write_all(self._engine, asked)
         return await self._engine.call_all(asked)
 

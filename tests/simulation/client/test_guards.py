@@ -41,6 +41,11 @@ def checks_no_other_clients_hold(patches):
     patches.put(guarded, "_to_check", lambda *_: [])
 
 
+def lets_another_client_write_unchecked(patches):
+    patches.put(guarded, "require_order", lambda *_: None)
+    patches.put(objects, "require_order", lambda *_: None)
+
+
 def sends_a_queued_write_of_a_lost_hold(patches):
     patches.put(Traffic, "_is_refused", lambda *_: False)
 
@@ -301,6 +306,28 @@ def test_another_client_in_the_block_is_guarded_and_gets_the_plain_results(group
                 await task
             await asyncio.sleep(5)
         assert (await seen_by(bob))["x"].data == b"0"
+
+    scenario()
+
+
+@pytest.mark.parametrize(
+    ("groups", "name"), [(1, "set_acl"), (1, "command"), (2, "command"), (2, "ephemeral")]
+)
+@catches(lets_another_client_write_unchecked)
+def test_another_clients_write_that_cannot_check_the_hold_is_refused(groups, name):
+    """Nothing would keep it from arriving after the next holder has entered."""
+
+    @in_virtual_time(groups=groups, objects=OBJECTS)
+    async def scenario(ann, bob):
+        await prepare(bob)
+        before = await seen_by(bob)
+        async with ann.lock("/l") as hold:
+            with pytest.raises(quorate.UsageError, match="another client has the hold on /l"):
+                await WRITES[name](bob)
+            assert await seen_by(bob) == before
+            with hold.outside():
+                await WRITES[name](bob)
+        assert await seen_by(bob) != before
 
     scenario()
 

@@ -224,11 +224,12 @@ async def test_no_fence_goes_back_and_no_holder_is_overwritten(cluster, client):
     await lock.release(ticket)
     await client.delete("/app", recursive=True)
     async with client.lock("/app/lock") as hold:
-        assert (await bring(cluster, saved)).created == 2
-        assert not (await bring(cluster, saved)).rest
-        ticket = await lock.request()
-        assert await lock.acquire(ticket) > fence
-        await bring(cluster, saved, overwrites=True)
+        with hold.outside():  # the importer plays another process
+            assert (await bring(cluster, saved)).created == 2
+            assert not (await bring(cluster, saved)).rest
+            ticket = await lock.request()
+            assert await lock.acquire(ticket) > fence
+            await bring(cluster, saved, overwrites=True)
         assert await lock.queue() == [ticket]
         assert await client.descendants("/app/lock") == [hold.path]
 

@@ -1,6 +1,7 @@
 """A recursive delete spares a subtree that is in use, and ``force`` gives no lock two holders."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 
@@ -127,6 +128,43 @@ async def test_a_forced_delete_outlasts_the_session_of_a_silent_holder(cluster, 
         with cluster.cut(ann):
             await bob.delete("/app", recursive=True, force=True)
     assert await bob.exists("/app") is None
+
+
+def waits_for_contenders_that_queue_again(patches):
+    async def clear(self, *, force):
+        answers = await original(self, force=force)
+        self.waits_for_holders = True
+        return answers
+
+    original = patches.put(Subtree, "clear", clear)
+
+
+@pytest.mark.long
+@catches(waits_for_contenders_that_queue_again)
+@in_virtual_time(limit_seconds=200)
+async def test_a_forced_delete_gives_up_on_contenders_that_keep_queueing(ann, bob):
+    """Each of them leaves only when the next one has come."""
+
+    async def work():
+        with suppress(quorate.HoldLost):
+            async with ann.semaphore("/app/lock", 100):
+                try:
+                    await asyncio.sleep(3600)
+                finally:
+                    await asyncio.sleep(3)
+
+    async def keep_coming():
+        async with asyncio.TaskGroup() as group:
+            while True:
+                group.create_task(work())
+                await asyncio.sleep(1)
+
+    coming = asyncio.ensure_future(keep_coming())
+    await asyncio.sleep(1.5)
+    with pytest.raises(quorate.NotEmpty):
+        await bob.delete("/app", recursive=True, force=True)
+    coming.cancel()
+    await asyncio.wait([coming])
 
 
 @in_virtual_time()

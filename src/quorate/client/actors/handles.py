@@ -30,7 +30,7 @@ from quorate.client.core.actors.wire import HOLD_IS_GONE, HOLDS_MAX, Reply
 from quorate.client.driver import Driver
 from quorate.client.environment import Environment
 from quorate.client.errors import HoldLostBefore
-from quorate.client.guards import GUARD, require_holds
+from quorate.client.guards import GUARD, require_holds, require_order
 from quorate.errors import UsageError
 from quorate.objects.context import IN_ACTOR
 from quorate.objects.interface import Interface, Method, interface_of
@@ -235,8 +235,10 @@ class Stub:
 
     def _holds(self) -> tuple[str, ...]:
         """The znodes that the call's save must check; raise ``HoldLostBefore`` for a lost hold."""
-        guard = None if self.method.is_query else require_holds(f"call {self!r}")
         engine: Any = self.target.scope.engine
+        if GUARD.get() is None and not engine.strays:
+            return ()
+        guard = None if self.method.is_query else require_holds(engine, f"call {self!r}")
         blocks = [it for it in guard.blocks if it.is_near(engine)] if guard else []
         return tuple(block.holder.wire_path.decode() for block in blocks[-HOLDS_MAX:])
 
@@ -259,7 +261,7 @@ class Stub:
             future, caller = scope.engine.future(), host_of(scope.engine, scope.root).caller
         else:
             future, caller = scope.future(), scope.caller
-        holds = () if GUARD.get() is None else self._holds()
+        holds = self._holds()
         if running is not None and running.caller is caller:
             stop = running.call(self, asked, partial(_resolve, future))
         else:
@@ -290,7 +292,7 @@ class BlockingStub(Stub):
         scope = self.target.scope
         assert isinstance(scope, Scope)
         self._tell_work()
-        holds = () if GUARD.get() is None else self._holds()
+        holds = self._holds()
 
         async def call(driver: Driver) -> bytes:
             future, caller = driver.future(), host_of(driver, scope.root).caller
@@ -413,7 +415,8 @@ def posting(
             f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
         )
     message, due_ms = message_of(stub, args, kwargs, span), scope.engine.due(stub.target.timeout_ms)
-    running, guard = RUNNING.get(), require_holds(f"send {stub!r}")
+    running, guard = RUNNING.get(), require_holds(scope.engine, f"send {stub!r}")
+    require_order(scope.engine, guard, f"send {stub!r}")
 
     async def post(driver: Driver) -> None:
         host = host_of(driver, scope.root)

@@ -53,14 +53,19 @@ class Block:
 
 
 class Guard:
-    """The blocks that a write was made in, outermost first. Immutable."""
+    """The holds of a write. Immutable.
 
-    def __init__(self, blocks: tuple[Block, ...]) -> None:
-        self.blocks = blocks
+    Attributes:
+        blocks: those that it was made in, outermost first.
+        strays: those that it may have been made in. They can refuse it, but it keeps none held.
+    """
+
+    def __init__(self, blocks: tuple[Block, ...], strays: tuple[Block, ...] = ()) -> None:
+        self.blocks, self.strays = blocks, strays
 
     def refusal(self, request: Request[Any]) -> HoldLostBefore | None:
         """The error for a write that must not be sent, because one of its holds is lost."""
-        for block in self.blocks:
+        for block in self.blocks + self.strays:
             if reason := block.lost:
                 return refusal_of(where_of(request.name, request.path), block.holder, reason)
         return None
@@ -77,7 +82,7 @@ class Guard:
                 return False
             if holder.is_unclaimed:
                 return False
-        return True
+        return not self.strays
 
 
 def refusal_of(where: str, holder: ContenderCore, reason: str) -> HoldLostBefore:

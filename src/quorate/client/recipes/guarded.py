@@ -2,10 +2,10 @@
 
 With quorate, the client's own sessions order the write before the next holder (``core/guard.py``).
 They cannot for another client's hold, nor on ZooKeeper, where anybody may delete a holder's znode.
-There the write goes into a transaction that checks that znode. If another client's check fails
-under a hold that is still sure, that client is on another cluster or may not read the lock, and
-only the hold's lease guards its writes. Transactions across groups keep no order, so with groups
-another client makes the calls of a block one after the other.
+There the write goes into a transaction that checks that znode. Another client's write that cannot
+make that check is refused, unless that client is on another cluster: then only the hold's lease
+guards its writes. Transactions across groups keep no order, so with groups another client makes the
+calls of a block one after the other.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -19,7 +19,7 @@ from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.requests import Multi, Request
 from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, Unsupported, where_of
-from quorate.client.guards import GUARD, ContextGuard, EnteredBlock, require_holds
+from quorate.client.guards import GUARD, ContextGuard, EnteredBlock, require_holds, require_order
 from quorate.client.placement import core_of
 from quorate.client.values import State
 from quorate.errors import QuorateError, Refused, UsageError
@@ -34,7 +34,7 @@ _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
 def write[T](engine: Engine, request: Request[T]) -> Awaitable[T]:
     """Send a write under the caller's guard, if it has one."""
     guard = GUARD.get()
-    if guard is not None and guard.engine is engine:  # the common case, in few steps
+    if guard is not None and guard.engine is engine and not engine.strays:  # the common case
         for block in guard.blocks:
             holder = block.holder
             if block.verdict is not None or holder.stage is not _HOLDING:
@@ -84,13 +84,15 @@ async def wait_for_turn(engine: Engine, due_ms: int | None) -> Callable[[], obje
 
 async def _write_with_checks[T](engine: Engine, request: Request[T]) -> T:
     while True:
-        request.guard = guard = require_holds(where_of(request.name, request.path))
+        where = where_of(request.name, request.path)
+        request.guard = guard = require_holds(engine, where)
         if not (blocks := _to_check(engine, guard, request)):
             return await engine.call(request)
         multi = _checking(blocks, request)
         try:
             values = await engine.call(multi)
         except UsageError, Unsupported:  # no transaction across groups takes it, as for an object
+            require_order(engine, guard, where)
             return await engine.call(request)
         except Refused as error:
             if (failure := await _failure_of(engine, blocks, multi, error)) is not None:
@@ -103,12 +105,13 @@ async def write_all[T](engine: Engine, asked: Sequence[Request[T]]) -> list[T | 
     """Pipeline writes under the caller's guard; return the result or error of each, in order."""
     try:
         (await wait_for_turn(engine, asked[0].due_ms))()
-        guard = require_holds(where_of(asked[0].name, asked[0].path))
+        guard = require_holds(engine, where_of(asked[0].name, asked[0].path))
+        blocks = _to_check(engine, guard, asked[0])
     except QuorateError as error:
         return [error] * len(asked)
     for request in asked:
         request.guard = guard
-    if not (blocks := _to_check(engine, guard, asked[0])):
+    if not blocks:
         return await engine.call_all(asked)
     if engine.router is not None:  # transactions across groups keep no order
         return [await _outcome_of(engine, request) for request in asked]
@@ -134,9 +137,10 @@ def _to_check(
     engine: Engine, guard: ContextGuard | None, request: Request[Any]
 ) -> list[EnteredBlock]:
     """The blocks whose holders' znodes the write must and can check."""
-    if guard is None or not (isinstance(request, Multi) or request.opcode in _PARTS):
-        return []
-    if engine.router is not None and request.is_ephemeral:  # no transaction across groups takes it
+    is_part = isinstance(request, Multi) or request.opcode in _PARTS
+    # No transaction across groups takes an ephemeral znode.
+    if guard is None or not is_part or (engine.router is not None and request.is_ephemeral):
+        require_order(engine, guard, where_of(request.name, request.path))
         return []
     return [
         block
@@ -172,6 +176,7 @@ async def _failure_of(
     if block.engine is engine:
         await engine.refute(block.holder, error)
     elif not block.doubt() and not (isinstance(error, NoNode) and block.is_near(engine)):
+        require_order(engine, ContextGuard((block,)), where_of(multi.name, multi.path))
         block.strangers[id(engine)] = engine
         return None
     reason = block.doubt() or "its znode was deleted"

@@ -12,7 +12,7 @@ from quorate.client.core.recipes import calls
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
-from quorate.client.guards import GUARD, require_holds
+from quorate.client.guards import GUARD, require_holds, require_order
 from quorate.client.recipes.guarded import wait_for_turn
 from quorate.client.values import OPEN_ACL, AclEntry, State
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
@@ -80,7 +80,7 @@ class ObjectLink:
         The session resends a command that is put off. This loop is for one that was parked.
         ``prepare`` gets each request and its token first.
         """
-        if prepare is None and GUARD.get() is not None:
+        if prepare is None and (GUARD.get() is not None or self._engine.strays):
             (await wait_for_turn(self._engine, self._begin()))()
             # A permit that a lost block could not release would last as long as the session.
             if not (self.is_lock and asked.startswith(b"release ")):
@@ -135,7 +135,9 @@ class ObjectLink:
         noted: list[tuple[ContenderCore, requests.Request[bytes]]] = []
 
         def prepare(request: requests.Request[bytes], token: int) -> None:
-            guard = request.guard = require_holds(f"call {shown_path(self.path)}")
+            where = f"call {shown_path(self.path)}"
+            guard = request.guard = require_holds(self._engine, where)
+            require_order(self._engine, guard, where)
             for block in guard.blocks if guard else ():
                 if block.engine is self._engine:
                     holder = block.holder

@@ -36,7 +36,7 @@ class Subtree:
         due_ms: the call's deadline.
 
     Attributes:
-        waits_for_holders: the last pass has found only contenders that were told to leave before.
+        waits_for_holders: the last pass has found a contender that the first one told to leave.
     """
 
     def __init__(
@@ -51,6 +51,7 @@ class Subtree:
         self._client, self._engine, self._root, self._path = client, engine, root, path
         self._condition, self._due_ms = condition, due_ms
         self.waits_for_holders = False
+        self._first: set[str] | None = None
 
     async def clear(self, *, force: bool) -> list[Any]:
         """Delete the descendants, deepest first; return the outcome of each write.
@@ -62,12 +63,14 @@ class Subtree:
             left_ms = self._engine.left(self._due_ms)
             below = await self._client.descendants(self._path, timeout_ms=left_ms)
         except NoNode:
+            self.waits_for_holders = False
             return []
         stats = await self._stats([self._path, *below])
         in_use = [each for each, stat in stats.items() if self._is_in_use(each, stat)]
         if in_use and not force:
             raise self._refusal(in_use[0], "part of a lock, or another session's ephemeral znode")
-        self.waits_for_holders = {stats[each].cversion for each in in_use} == {BROKEN}
+        self._first = first = set(in_use) if self._first is None else self._first
+        self.waits_for_holders = any(stats[it].cversion == BROKEN for it in first & stats.keys())
         held = await self._held_objects(stats)
         if held and not force:
             raise self._refusal(next(iter(held)), "an object with holders")
