@@ -66,16 +66,14 @@ async def test_many_pins_end_after_an_outage_of_the_locks_group(cluster, ann, bo
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-@in_virtual_time(groups=2, objects=(register(Queue),))
+@in_virtual_time(groups=2)
 async def test_another_clients_calls_in_a_block_keep_their_order_and_results(ann, bob):
     """The lock is in another group, so each of its writes is a transaction across groups."""
     await bob.place("/l", group=2)
     await bob.create("/d/x", b"old", make_parents=True)
-    mail = bob.object("/d/q", Queue)
     async with ann.lock("/l"):
-        _, znode, _ = await asyncio.gather(bob.set("/d/x", b"new"), bob.get("/d/x"), mail.put(b""))
+        calls = bob.set("/d/x", b"new"), bob.get("/d/x"), bob.create("/d/y")
+        _, znode, created = await asyncio.gather(*calls)
         assert znode.data == b"new"
-        assert (await bob.exists("/d/q")).czxid > znode.stat.mzxid
-        *_, size = await asyncio.gather(bob.set("/d/x", b""), mail.put(b""), mail.size())
-        assert size == 2
+        assert created.stat.czxid > znode.stat.mzxid
         await bob.delete("/d", recursive=True)

@@ -61,15 +61,12 @@ uses = pytest.mark.parametrize(
 )
 
 
-def looks_at_nothing(patches):
-    async def no_stats(self, paths):
-        return {}
-
-    patches.put(Subtree, "_stats", no_stats)
+def always_forces(patches):
+    clear = patches.put(Subtree, "clear", lambda self, **_: clear(self, force=True))
 
 
 @uses
-@catches(looks_at_nothing)
+@catches(always_forces)
 @in_virtual_time(objects=OBJECTS)
 async def test_a_subtree_in_use_is_refused_whole_and_goes_by_force(ann, bob, use):
     """The error names the znode and the remedy."""

@@ -138,6 +138,8 @@ def _to_check(
     engine: Engine, guard: ContextGuard | None, request: Request[Any]
 ) -> list[EnteredBlock]:
     """The blocks whose holders' znodes the write must and can check."""
+    if request.opcode == OpCode.RESHARD:  # a late move changes no data
+        return []
     is_part = isinstance(request, Multi) or request.opcode in _PARTS
     # No transaction across groups takes an ephemeral znode.
     if guard is None or not is_part or (engine.router is not None and request.is_ephemeral):
