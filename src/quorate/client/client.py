@@ -565,7 +565,7 @@ class Client:
         except NoNode:
             if not (missing_ok or has_started):
                 raise
-        except DidNotHappen as error:
+        except (DidNotHappen, UsageError) as error:
             reason = f"a part of {shown_path(path)} may have been deleted"
             if has_started and isinstance(error, (TimedOut, SessionExpired)):
                 raise as_unknown(error, reason) from error
@@ -1070,7 +1070,7 @@ class Client:
     def _call(self, request: requests.Request[T], timeout_ms: Duration | None) -> Awaitable[T]:
         if timeout_ms is not None:
             request.due_ms = self._due(timeout_ms)
-        if _guard() is not None or self._engine.strays:
+        if _guard() is not None:
             if request.kind is _WRITE:
                 return write(self._engine, request)
             if (guard := _guard()) and guard.engine is not self._engine:
@@ -1092,7 +1092,7 @@ class Client:
     ) -> list[T | QuorateError]:
         for request in asked:
             request.due_ms = due_ms
-        if asked and asked[0].kind is _WRITE and (_guard() is not None or self._engine.strays):
+        if asked and asked[0].kind is _WRITE and _guard() is not None:
             return await write_all(self._engine, asked)
         return await self._engine.call_all(asked)
 

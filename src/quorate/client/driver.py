@@ -173,7 +173,6 @@ class Driver(Environment, ABC):
     """What a wait raises when its caller is cancelled."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
-        super().__init__()
         self.on_connection: Callable[[], object] | None = None
         self.open_socket: Callable[[], socket.socket] | None = None
         self._reset(settings, tls)

@@ -9,7 +9,7 @@ import ssl
 import time
 from collections.abc import Callable
 from random import Random, SystemRandom
-from typing import Any, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
 
 from quorate.client import clock, naming
 from quorate.client.config.address import Duration, milliseconds
@@ -25,7 +25,6 @@ class Environment:
     Attributes:
         generation: rises when the client is opened again, perhaps on another cluster.
         epoch: rises when a test gives the client another cluster.
-        strays: the open blocks of its holds that no context has any more (``guards.py``).
     """
 
     generation = epoch = 0
@@ -34,9 +33,6 @@ class Environment:
     now_ms = staticmethod(clock.now_ms)
     own_note = staticmethod(naming.own_note)
     is_traced = True  # if the program has set a tracer provider (``tracing.py``)
-
-    def __init__(self) -> None:
-        self.strays: dict[Any, object] = {}
 
     def target(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> Target:
         """What a client with these settings opens with now. ``stand_ins.py`` replaces it."""

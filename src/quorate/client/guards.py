@@ -1,23 +1,17 @@
 """Which holds guard the writes of the running code: those of the blocks in its context.
 
 A task, or a thread that gets a copy of the context, inherits them. It stays refused after the block
-of a lost hold has ended. Only the task or thread that entered the block is free again then, even if
-another one ran the exit, as with fixtures and lifespans.
-
-A block can outlive its context: FastAPI runs each step of a plain generator in a copy that it then
-drops. Such a block is *stray*. Nothing tells its writes from others, so the loss of its hold
-refuses all writes of its client until it exits.
+of a lost hold has ended. Only the context that entered the block is free again then, even if
+another one ran the exit, as with fixtures and lifespans. A context variable's token tells that
+context from its copies, since only that context can reset it.
 """
 
-import asyncio
 import os
-import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from contextvars import Context, ContextVar, copy_context
+from contextvars import Context, ContextVar, Token, copy_context
 from functools import partial
 from typing import Any, Final
-from weakref import ref
 
 from quorate.client.core.guard import Block, Guard, refusal_of
 from quorate.client.core.lease import LEASE_ENDED
@@ -43,32 +37,28 @@ class EnteredBlock(Block):
         self.strangers: dict[int, object] = {}
         self.lines: dict[int, Any] = {}
         self._pid = os.getpid()
-        self._enterer: ref[object] | None = None
-        self._watch: ref[_Mark] | None = None
+        self._token: Token[None] | None = None
 
     def enter(self) -> None:
         """Guard the writes of the current context."""
+        self._token = _ENTRY.set(None)
         _set([*_valid_blocks(), self])
 
-    def expect_exit(self) -> None:
-        """Prepare for an exit that may come from any context, or after the current one is gone."""
-        self._enterer, mark = ref(_caller()), _Mark(self)
-        self._watch = ref(mark, partial(self.engine.strays.__setitem__, self))
-        _MARKS.set((*[each for each in _MARKS.get() if not each.block.has_ended], mark))
-
     def exit(self) -> None:
-        """Stop guarding the current context, and the task or thread that has entered."""
-        self.has_ended, self._watch = True, None
-        self.engine.strays.pop(self, None)
-        _MARKS.set(tuple(each for each in _MARKS.get() if each.block is not self))
+        """Stop guarding the current context, and the one that has entered."""
+        self.has_ended = True
         _set(each for each in _valid_blocks() if each is not self)
 
     def guards_caller(self) -> bool:
         """Whether it still guards the current context. After False, the caller must drop it."""
         if self.is_released or self._pid != os.getpid():  # a forked child cannot follow the hold
             return False
-        if self.has_ended and (enterer := self._enterer) is not None and enterer() is _caller():
-            self._enterer = None  # a copy of the context may run in that thread later
+        if self.has_ended and (token := self._token) is not None:
+            try:
+                _ENTRY.reset(token)
+            except ValueError, RuntimeError:  # this context is a copy
+                return True
+            self._token = None
             return False
         return True
 
@@ -86,13 +76,6 @@ class EnteredBlock(Block):
         return LEASE_ENDED
 
 
-class _Mark:
-    """Only contexts refer to it, so it dies with the last one that has its block."""
-
-    def __init__(self, block: EnteredBlock) -> None:
-        self.block = block
-
-
 class ContextGuard(Guard):
     """The guard of a context.
 
@@ -102,24 +85,15 @@ class ContextGuard(Guard):
 
     blocks: tuple[EnteredBlock, ...]
 
-    def __init__(self, blocks: tuple[EnteredBlock, ...], strays: tuple[Block, ...] = ()) -> None:
-        super().__init__(blocks, strays)
-        engine = blocks[0].engine if blocks else None
+    def __init__(self, blocks: tuple[EnteredBlock, ...]) -> None:
+        super().__init__(blocks)
+        engine = blocks[0].engine
         is_own = all(block.engine is engine and block.holder.core.is_own for block in blocks)
         self.engine: object = engine if is_own else None
 
 
 GUARD: Final[ContextVar[ContextGuard | None]] = ContextVar("quorate_guard", default=None)
-_MARKS: Final[ContextVar[tuple[_Mark, ...]]] = ContextVar("quorate_marks", default=())
-_LEFT: Final[ContextVar[tuple[ContenderCore, ...] | None]] = ContextVar("quorate_left", default=())
-"""The holds that the code has stepped outside of. None: it is no part of any stray block."""
-
-
-def _caller() -> object:
-    try:
-        return asyncio.current_task() or threading.current_thread()
-    except RuntimeError:  # no event loop
-        return threading.current_thread()
+_ENTRY: Final[ContextVar[None]] = ContextVar("quorate_entry")
 
 
 def _blocks() -> tuple[EnteredBlock, ...]:
@@ -136,65 +110,45 @@ def _set(blocks: Iterable[EnteredBlock]) -> None:
     GUARD.set(ContextGuard(kept) if kept else None)
 
 
-def _strays(engine: Any) -> list[EnteredBlock]:
-    strays: list[EnteredBlock] = list(engine.strays)  # any thread may add one
-    for block in strays:
-        if block.has_ended:
-            engine.strays.pop(block, None)
-    if (left := _LEFT.get()) is None:
-        return []
-    return [
-        it for it in strays if not it.has_ended and it.holder not in left and it.guards_caller()
-    ]
-
-
-def require_holds(engine: Any, where: str) -> ContextGuard | None:
-    """Return the guard of a write, if it has one; raise ``HoldLostBefore`` if it is refused."""
-    blocks, strays = _valid_blocks(), _strays(engine)
+def require_holds(where: str) -> ContextGuard | None:
+    """Return the caller's guard, if any; raise ``HoldLostBefore`` if it may not write."""
+    blocks = _valid_blocks()
     if len(blocks) != len(_blocks()):
         _set(blocks)
-    for block in (*blocks, *strays):
+    for block in blocks:
         if reason := block.doubt():
             raise refusal_of(where, block.holder, reason)
-    return ContextGuard(tuple(blocks), tuple(strays)) if strays else GUARD.get()
+    return GUARD.get()
 
 
-def require_order(engine: Any, guard: ContextGuard | None, where: str) -> None:
+def require_order(engine: Any, guard: ContextGuard | None, where: str, why: object = "") -> None:
     """For a write that cannot check a holder's znode: refuse it if another client has the hold."""
     for block in guard.blocks if guard else ():
         if block.engine is not engine and block.is_near(engine):
             raise UsageError(
                 f"{where}: it was not done, because another client has the hold on "
-                f"{shown_path(block.holder.parent)}, and this write could take effect after its "
-                "loss. Make it with the hold's client, or in `with hold.outside():`"
+                f"{shown_path(block.holder.parent)}, and this write cannot check it"
+                f"{why and f' ({why})'}. Use the hold's client, or `with hold.outside():`"
             )
 
 
 @contextmanager
 def outside(holder: ContenderCore) -> Iterator[None]:
     """Take the block of one hold out of the current context, and then put it back."""
-    blocks, left = _valid_blocks(), _LEFT.get()
+    blocks = _valid_blocks()
     lifted = [block for block in blocks if block.holder is holder]
     _set(block for block in blocks if block not in lifted)
-    _LEFT.set(None if left is None else (*left, holder))
     try:
         yield
     finally:
-        _LEFT.set(left)
         _set([*_blocks(), *lifted])
 
 
 def unguarded_context() -> Context:
     """A copy of the current context without its guard, for work that is no part of a block."""
     context = copy_context()
-    context.run(_leave_all)
+    context.run(GUARD.set, None)
     return context
-
-
-def _leave_all() -> None:
-    GUARD.set(None)
-    _MARKS.set(())
-    _LEFT.set(None)
 
 
 def unguarded(call: Callable[[], object]) -> Callable[[], object]:

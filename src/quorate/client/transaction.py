@@ -359,7 +359,7 @@ async def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat |
         if CALLS_OVERLAP:  # waiting would reorder calls; the core checks when it connects
             break
         await discover_service(engine, multi.due_ms)
-    if multi.kind is requests.Kind.WRITE and (GUARD.get() is not None or engine.strays):
+    if multi.kind is requests.Kind.WRITE and GUARD.get() is not None:
         return await write(engine, multi)
     return await engine.call(multi)
 

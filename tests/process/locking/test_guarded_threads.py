@@ -3,23 +3,15 @@
 import asyncio
 import contextvars
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 
 import pytest
 from fastapi import Depends, FastAPI
 from fastapi.testclient import TestClient
-from starlette.concurrency import iterate_in_threadpool
 
 import quorate
-from quorate.client.guards import EnteredBlock
-from support.harness import PATIENCE, wait_until
-from support.mutants import catches
+from support.harness import PATIENCE
 
 pytestmark = pytest.mark.process
-
-
-def forgets_a_block_without_a_context(patches):
-    patches.put(EnteredBlock, "expect_exit", lambda _: None)
 
 
 def break_hold(client, hold):
@@ -65,50 +57,21 @@ def test_a_blocking_client_in_a_thread_is_guarded_by_an_asyncio_lock(server, cli
     assert ended and client.get(path).data == b"in time"
 
 
-@catches(forgets_a_block_without_a_context)
-def test_a_plain_dependency_guards_its_endpoint(client):
-    """FastAPI enters the block in a copy of the context, which the endpoint does not inherit."""
+def test_an_async_dependency_guards_a_plain_endpoint(server, client):
+    """FastAPI gives the endpoint's thread a copy of the request's context."""
     path, app = client.create("/guarded-", sequential=True), FastAPI()
 
-    def locked():
-        with client.lock(f"{path}/l") as hold:
+    async def locked():
+        async with quorate.connect(server.hosts) as own, own.lock(f"{path}/l") as hold:
             yield hold
 
     @app.post("/")
     def endpoint(hold=Depends(locked)):  # noqa: B008
         client.set(path, b"in time")
-        break_hold(client, hold)
         with hold.outside():
-            client.set(path, b"outside")
+            client.delete(hold.path)
         client.set(path, b"late")
 
     with pytest.raises(quorate.HoldLost):
         TestClient(app).post("/")
-    assert client.get(path).data == b"outside"
-    client.set(path, b"free")
-
-
-@catches(forgets_a_block_without_a_context)
-def test_a_streamed_generator_is_guarded_after_a_yield_and_free_once_abandoned(client):
-    """Starlette runs each step in a new copy of the context."""
-    path = client.create("/guarded-", sequential=True)
-
-    def rows():
-        with client.lock(f"{path}/l") as hold:
-            yield client.set(path, b"first")
-            yield client.set(path, b"in time")
-            break_hold(client, hold)
-            with suppress(quorate.HoldLostBefore):
-                client.set(path, b"late")
-            yield
-            yield
-
-    async def main():
-        steps = iterate_in_threadpool(rows())
-        for _ in range(3):
-            await anext(steps)
-
-    asyncio.run(main())
     assert client.get(path).data == b"in time"
-    wait_until(lambda: not client._engine.strays, PATIENCE, "the end of the block")
-    client.set(path, b"free")

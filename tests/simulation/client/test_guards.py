@@ -332,6 +332,18 @@ def test_another_clients_write_that_cannot_check_the_hold_is_refused(groups, nam
     scenario()
 
 
+@in_virtual_time(groups=2, objects=OBJECTS)
+async def test_such_a_refusal_has_its_cause_and_says_what_was_done_before(ann, bob):
+    """A recursive delete meets the object only after it has begun."""
+    await prepare(bob)
+    await WRITES["command"](bob)
+    async with ann.lock("/l"):
+        with pytest.raises(quorate.UsageError, match="bytes"):
+            await bob.set("/d/x", bytes(20 << 20))
+        with pytest.raises(quorate.UsageError, match="a part of /d may have been deleted"):
+            await bob.delete("/d", recursive=True)
+
+
 @in_virtual_time(groups=2)
 async def test_writes_across_groups_keep_their_order_and_their_results(ann):
     """They are pipelined, and a read is between them."""

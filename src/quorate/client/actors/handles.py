@@ -235,10 +235,8 @@ class Stub:
 
     def _holds(self) -> tuple[str, ...]:
         """The znodes that the call's save must check; raise ``HoldLostBefore`` for a lost hold."""
+        guard = None if self.method.is_query else require_holds(f"call {self!r}")
         engine: Any = self.target.scope.engine
-        if GUARD.get() is None and not engine.strays:
-            return ()
-        guard = None if self.method.is_query else require_holds(engine, f"call {self!r}")
         blocks = [it for it in guard.blocks if it.is_near(engine)] if guard else []
         return tuple(block.holder.wire_path.decode() for block in blocks[-HOLDS_MAX:])
 
@@ -261,7 +259,7 @@ class Stub:
             future, caller = scope.engine.future(), host_of(scope.engine, scope.root).caller
         else:
             future, caller = scope.future(), scope.caller
-        holds = self._holds()
+        holds = () if GUARD.get() is None else self._holds()
         if running is not None and running.caller is caller:
             stop = running.call(self, asked, partial(_resolve, future))
         else:
@@ -292,7 +290,7 @@ class BlockingStub(Stub):
         scope = self.target.scope
         assert isinstance(scope, Scope)
         self._tell_work()
-        holds = self._holds()
+        holds = () if GUARD.get() is None else self._holds()
 
         async def call(driver: Driver) -> bytes:
             future, caller = driver.future(), host_of(driver, scope.root).caller
@@ -415,8 +413,8 @@ def posting(
             f"send takes a command of a handle, uncalled, and then its arguments; not {stub!r}"
         )
     message, due_ms = message_of(stub, args, kwargs, span), scope.engine.due(stub.target.timeout_ms)
-    running, guard = RUNNING.get(), require_holds(scope.engine, f"send {stub!r}")
-    require_order(scope.engine, guard, f"send {stub!r}")
+    running, guard = RUNNING.get(), require_holds(where := f"send {stub!r}")
+    require_order(scope.engine, guard, where)
 
     async def post(driver: Driver) -> None:
         host = host_of(driver, scope.root)

@@ -53,19 +53,14 @@ class Block:
 
 
 class Guard:
-    """The holds of a write. Immutable.
+    """The blocks that a write was made in, outermost first. Immutable."""
 
-    Attributes:
-        blocks: those that it was made in, outermost first.
-        strays: those that it may have been made in. They can refuse it, but it keeps none held.
-    """
-
-    def __init__(self, blocks: tuple[Block, ...], strays: tuple[Block, ...] = ()) -> None:
-        self.blocks, self.strays = blocks, strays
+    def __init__(self, blocks: tuple[Block, ...]) -> None:
+        self.blocks = blocks
 
     def refusal(self, request: Request[Any]) -> HoldLostBefore | None:
         """The error for a write that must not be sent, because one of its holds is lost."""
-        for block in self.blocks + self.strays:
+        for block in self.blocks:
             if reason := block.lost:
                 return refusal_of(where_of(request.name, request.path), block.holder, reason)
         return None
@@ -82,7 +77,7 @@ class Guard:
                 return False
             if holder.is_unclaimed:
                 return False
-        return not self.strays
+        return True
 
 
 def refusal_of(where: str, holder: ContenderCore, reason: str) -> HoldLostBefore:

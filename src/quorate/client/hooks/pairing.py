@@ -40,7 +40,6 @@ from functools import partial
 from operator import attrgetter
 from types import FrameType
 from typing import Any, Final, NamedTuple
-from weakref import ref
 
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.hooks.statements import Statement
@@ -52,25 +51,11 @@ _GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _OWN_MODULES: Final = (__name__, "recipes.blocks", "hooks.statements")
 _IS_OPEN: Final = attrgetter("function")
 _POOLS: Final = ("concurrent.futures.thread", "multiprocessing.pool")
-_STEPPERS: Final = ("anyio._backends._asyncio", "starlette.concurrency", *_POOLS)
-"""Their frames run one step of a generator, and would keep its context from ending."""
-_ENTERED: Final[ContextVar[tuple[_Entry, ...]]] = ContextVar("quorate_blocks", default=())
+_ENTERED: Final[ContextVar[tuple[_Block[Any], ...]]] = ContextVar("quorate_blocks", default=())
 _MUTEX: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=lambda: _MUTEX.__setitem__(0, threading.RLock()))
-
-
-class _Entry:
-    """What only the contexts of a block keep, since the frame would keep an abandoned generator.
-
-    Attributes:
-        function: the frame of the nearest ordinary function. Several blocks may share it, as with a
-            pool's main loop, so it matches only in the same thread or task and the same context.
-    """
-
-    block: _Block[Any]
-    function: FrameType | None = None
 
 
 class _Block[T]:
@@ -78,23 +63,23 @@ class _Block[T]:
 
     Attributes:
         keys: objects that identify the block: its task, ``ExitStack`` and generator frames.
-        entry: returns its ``_Entry`` while a context has that.
+        function: the frame of the nearest ordinary function. Several blocks may share it, as with a
+            pool's main loop, so it matches only in the same thread or task and the same context.
         stays_in_thread: the block began outside any task, generator or thread pool, so an exit in
             the same thread matches it if no frame does.
     """
 
-    def __init__(self, value: T, caller: object, entry: _Entry) -> None:
+    def __init__(self, value: T, caller: object) -> None:
         self.value, self.caller, self.pid = value, caller, os.getpid()
         self.keys: list[object] = [caller] if asyncio.isfuture(caller) else []
-        self.entry, entry.block = ref(entry), self
+        self.function: FrameType | None = None
         is_movable = bool(self.keys)
         for each in _stack():
             if each.f_code.co_flags & _GENERATOR:
                 self.keys.append(each)
                 is_movable = True
             elif not _is_wrapper(each):
-                if not (self.keys and each.f_globals.get("__name__") in _STEPPERS):
-                    entry.function = each
+                self.function = each
                 is_movable = is_movable or _runs_in_a_pool(each)
                 break
             elif stack := _exit_stack(each):
@@ -135,15 +120,14 @@ class Pairing[T]:
 
     def enter(self, value: T, caller: object, statement: Statement | None = None) -> None:
         """Record that the caller enters a block. The block's ``exit`` will return ``value``."""
-        entry = _Entry()
-        block = _Block(value, caller, entry)
+        block = _Block(value, caller)
         if statement is not None:
             statement.also_on_end(partial(self._over.append, block))
         try:
             with _MUTEX[0]:
                 self._open[block] = None
                 self._by_key.update(dict.fromkeys(block.keys, block))
-            _ENTERED.set((*filter(_IS_OPEN, _ENTERED.get()), entry))
+            _ENTERED.set((*filter(_IS_OPEN, _ENTERED.get()), block))
         except BaseException:  # from a signal handler
             with _MUTEX[0]:
                 self._forget(block)
@@ -187,12 +171,12 @@ class Pairing[T]:
             self._forget_those_over()
         if not self._open:
             return None
-        own = [it for it in _ENTERED.get() if it.block in self._open and it.block.caller == caller]
-        entered = {each.function: each.block for each in own}
+        own = [it for it in filter(self._open.__contains__, _ENTERED.get()) if it.caller == caller]
+        entered = {each.function: each for each in own}
         for each in _stack():
             if block := self._by_key.get(_exit_stack(each) or each) or entered.get(each):
                 return block
-        bound = (each.block for each in reversed(own) if each.block.stays_in_thread)
+        bound = (each for each in reversed(own) if each.stays_in_thread)
         return self._by_key.get(caller) or next(bound, None)
 
     def _forget_those_over(self) -> None:
@@ -209,9 +193,7 @@ class Pairing[T]:
                 del self._by_key[key]
         # Contexts may keep the block for long; they must not keep the program's variables.
         vars(block).pop("value", None)
-        block.keys, block.caller = [], None
-        if entry := block.entry():
-            entry.function = None
+        block.keys, block.function, block.caller = [], None, None
 
 
 def _stack() -> Iterator[FrameType]:

@@ -34,7 +34,7 @@ _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
 def write[T](engine: Engine, request: Request[T]) -> Awaitable[T]:
     """Send a write under the caller's guard, if it has one."""
     guard = GUARD.get()
-    if guard is not None and guard.engine is engine and not engine.strays:  # the common case
+    if guard is not None and guard.engine is engine:  # the common case, in few steps
         for block in guard.blocks:
             holder = block.holder
             if block.verdict is not None or holder.stage is not _HOLDING:
@@ -85,14 +85,14 @@ async def wait_for_turn(engine: Engine, due_ms: int | None) -> Callable[[], obje
 async def _write_with_checks[T](engine: Engine, request: Request[T]) -> T:
     while True:
         where = where_of(request.name, request.path)
-        request.guard = guard = require_holds(engine, where)
+        request.guard = guard = require_holds(where)
         if not (blocks := _to_check(engine, guard, request)):
             return await engine.call(request)
         multi = _checking(blocks, request)
         try:
             values = await engine.call(multi)
-        except UsageError, Unsupported:  # no transaction across groups takes it, as for an object
-            require_order(engine, guard, where)
+        except (UsageError, Unsupported) as error:  # no transaction takes it, as for an object
+            require_order(engine, guard, where, error)
             return await engine.call(request)
         except Refused as error:
             if (failure := await _failure_of(engine, blocks, multi, error)) is not None:
@@ -105,7 +105,7 @@ async def write_all[T](engine: Engine, asked: Sequence[Request[T]]) -> list[T | 
     """Pipeline writes under the caller's guard; return the result or error of each, in order."""
     try:
         (await wait_for_turn(engine, asked[0].due_ms))()
-        guard = require_holds(engine, where_of(asked[0].name, asked[0].path))
+        guard = require_holds(where_of(asked[0].name, asked[0].path))
         blocks = _to_check(engine, guard, asked[0])
     except QuorateError as error:
         return [error] * len(asked)
@@ -178,7 +178,7 @@ async def _failure_of(
     if block.engine is engine:
         await engine.refute(block.holder, error)
     elif not block.doubt() and not (isinstance(error, NoNode) and block.is_near(engine)):
-        require_order(engine, ContextGuard((block,)), where_of(multi.name, multi.path))
+        require_order(engine, ContextGuard((block,)), where_of(multi.name, multi.path), error)
         block.strangers[id(engine)] = engine
         return None
     reason = block.doubt() or "its znode was deleted"

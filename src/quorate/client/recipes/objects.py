@@ -80,7 +80,7 @@ class ObjectLink:
         The session resends a command that is put off. This loop is for one that was parked.
         ``prepare`` gets each request and its token first.
         """
-        if prepare is None and (GUARD.get() is not None or self._engine.strays):
+        if prepare is None and GUARD.get() is not None:
             (await wait_for_turn(self._engine, self._begin()))()
             # A permit that a lost block could not release would last as long as the session.
             if not (self.is_lock and asked.startswith(b"release ")):
@@ -135,8 +135,7 @@ class ObjectLink:
         noted: list[tuple[ContenderCore, requests.Request[bytes]]] = []
 
         def prepare(request: requests.Request[bytes], token: int) -> None:
-            where = f"call {shown_path(self.path)}"
-            guard = request.guard = require_holds(self._engine, where)
+            guard = request.guard = require_holds(where := f"call {shown_path(self.path)}")
             require_order(self._engine, guard, where)
             for block in guard.blocks if guard else ():
                 if block.engine is self._engine:

@@ -55,7 +55,6 @@ class Engine(Environment):
     def __init__(
         self, settings: SessionSettings, tls: ssl.SSLContext | None = None, *, lazy: bool = False
     ) -> None:
-        super().__init__()
         self._settings, self._tls, self._is_lazy = settings, tls, lazy
         self._is_bound = self._is_closed = False
         self._pid = 0  # of the process that it is bound to

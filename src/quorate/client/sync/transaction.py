@@ -360,7 +360,7 @@ def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]
         if CALLS_OVERLAP:  # waiting would reorder calls; the core checks when it connects
             break
         discover_service(engine, multi.due_ms)
-    if multi.kind is requests.Kind.WRITE and (GUARD.get() is not None or engine.strays):
+    if multi.kind is requests.Kind.WRITE and GUARD.get() is not None:
         return write(engine, multi)
     return engine.call(multi)
 

@@ -57,7 +57,6 @@ class Blocks:
                 block = _Block(hold, Interruption(hold), EnteredBlock(hold.engine, hold.contender))
                 statement.on_end(block.interruption.giving_up())
                 statement.also_on_end(partial(setattr, block.guard, "has_ended", True))
-                block.guard.expect_exit()
                 block.guard.enter()
             self._pairing.enter(block, caller, statement)
         except BaseException:

@@ -158,7 +158,7 @@ class Cache:
         races, redirections = Races(self._engine, due_ms), 0
         while True:
             self._caching.require_open()
-            require_holds(self._engine, f"write {shown_path(self.path)}")
+            require_holds(f"write {shown_path(self.path)}")
             writer = Writer(
                 self._wire_path, self._lock, self._engine.own_note(), self._engine.detach
             )
