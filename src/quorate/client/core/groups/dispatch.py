@@ -25,7 +25,7 @@ from quorate.client.core.groups.watches import Watches
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import SessionCore
-from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, shown_path
+from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, where_of
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.objects.wire import PARKED
@@ -394,7 +394,7 @@ class Dispatch:
 
     def _fail(self, request: Request[Any], kind: type[QuorateError], reason: str) -> None:
         if not request.is_settled:
-            error = kind(f"{request.name} {shown_path(request.path)}: {reason}")
+            error = kind(f"{where_of(request.name, request.path)}: {reason}")
             self._sessions.main(self._sessions.entry_group).traffic.finish(request, None, error)
 
     def fail_deferred(self, kind: type[QuorateError], reason: str) -> None:
