@@ -39,8 +39,9 @@ async def abuse(cluster: Cluster) -> Counter[str]:
     ):
         hall = other.object("/hall", Hall)
         await hall.add(1)
-        async with holder.lock("/lock"):  # raises HoldLost if it was lost
-            await asyncio.gather(*(caller(name) for name in [*CALLS] * CALLERS))
+        async with holder.lock("/lock") as hold:  # raises HoldLost if it was lost
+            with hold.outside():  # the callers play other processes
+                await asyncio.gather(*(caller(name) for name in [*CALLS] * CALLERS))
         assert await hall.power(1) == 45
         assert (await other.get("/hall")).stat.version == 1
     return refused
