@@ -113,6 +113,7 @@ def test_no_harm_reaches_a_node_or_another_clients_lock(tmp_path: Path) -> None:
             quorate.connect_sync(cluster.servers) as holder,
             quorate.connect_sync(cluster.servers, session_timeout_ms=40_000) as client,
             holder.lock("/lock") as hold,
+            hold.outside(),  # the caller plays another process
         ):
             it, epoch = client.object("/it", Harmful), cluster.leader().status()["epoch"]
             assert it.do("nothing") == 1
