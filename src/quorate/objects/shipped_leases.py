@@ -60,7 +60,7 @@ COUNTERS: Final = MappingProxyType(
 def withheld_answer(instance: Any, call: bytes) -> bytes:
     """During the wait, the answer in place of running a command; empty if it may run."""
     method = call[CALL_HEAD.size :].partition(b" ")[0]
-    name = _shipped_class(instance)
+    name = _shipped_class(instance.active.code().cls)
     answer = _WITHHELD.get((name, method), b"")
     if not answer and name in _WITH_LEASES:
         own = getattr(instance.active.code().cls, method.decode(errors="replace"), None)
@@ -75,7 +75,7 @@ def withheld_answer(instance: Any, call: bytes) -> bytes:
 
 def above_floor(instance: Any, floor: int, zxid: int, call: bytes) -> Any:
     """A copy of an object with raised counters; the object itself if it needs none."""
-    name = _shipped_class(instance)
+    name = _shipped_class(instance.active.code().cls)
     if name not in COUNTERS:
         return instance
     try:
@@ -93,7 +93,7 @@ def above_deleted(new: Any, zxid: int, call: bytes) -> Any:
 
 def above_zxid(instance: Any, zxid: int, call: bytes) -> Any:
     """The same, whatever the counters are; raises ``Unusable``."""
-    name = _shipped_class(instance)
+    name = _shipped_class(instance.active.code().cls)
     change: Callable[[Any], None] = partial(_raise_counters, name, zxid)
     return instance.amended(call, change) if name in COUNTERS else instance
 
@@ -122,8 +122,8 @@ def class_with_holders(cls: type) -> str:
 
 def class_for_imports(cls: type) -> str:
     """The class with holders, or else with ``COUNTERS``, that a class is or inherits from."""
-    shipped = (base.__name__ for base in cls.__mro__ if base.__module__.startswith(_PACKAGE))
-    return class_with_holders(cls) or next(filter(COUNTERS.__contains__, shipped), "")
+    name = _shipped_class(cls)
+    return class_with_holders(cls) or (name if name in COUNTERS else "")
 
 
 def has_session_leases(cls: type) -> bool:
@@ -209,10 +209,10 @@ def _stored_fields_of(instance: Any) -> Any:
     return view if all(hasattr(view, name) for name in needed) else None
 
 
-def _shipped_class(instance: Any) -> str:
-    """The name of the shipped class that an object is or inherits from; else empty."""
+def _shipped_class(cls: type) -> str:
+    """The name of the shipped class that a class is or inherits from; else empty."""
     found = ""
-    for base in instance.active.code().cls.__mro__:
+    for base in cls.__mro__:
         if base.__module__.startswith(_PACKAGE):
             found = base.__name__
     return found

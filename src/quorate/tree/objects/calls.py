@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.active import ActiveClass, stored_type
 from quorate.objects.running import Unusable
-from quorate.objects.shipped_leases import above_deleted, class_for_imports, class_with_holders
+from quorate.objects.shipped_leases import above_deleted, class_for_imports
 from quorate.objects.throttle import FREE_STEPS
 from quorate.objects.wire import (
     ABANDONED,
@@ -338,8 +338,7 @@ def ask(state: State, session: Session, frame: bytes, at: int, then: Then | None
         methods = active.kind.interface.methods
         return RESULT + " ".join([key for key in methods if methods[key].is_query]).encode()
     if asked == SAVED and state.level >= LEVEL_WITH_IMPORTS:
-        tell = class_for_imports if state.level >= LEVEL_WITH_SESSION_LEASES else class_with_holders
-        return RESULT + tell(active.kind.cls).encode()
+        return RESULT + class_for_imports(active.kind.cls).encode()
     if znode is None:
         if not is_valid_path(path):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
