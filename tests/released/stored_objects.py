@@ -53,7 +53,6 @@ _CALLS = {
     "/permits": ["Semaphore", "acquire"],
     "/turns": ["PriorityLock", "request"],
 }
-_ADDED = ("epoch", "exact_period_us", "all_full_at_us")
 _PATHS = (*_CALLS, "/counter", "/lock")
 _AFTERWARDS = {
     "backup": [
@@ -83,14 +82,7 @@ def values(servers: str, paths: Iterable[str]) -> dict[str, Any]:
     """The fields of these objects, as one node has them."""
     script = "".join(f"get {path}\n" for path in paths)
     answers = shell(servers, "sync\n" + script)
-    return {answer["path"]: _without_added(answer["state"]) for answer in answers}
-
-
-def _without_added(state: Any) -> Any:
-    """A converted object has the fields that the shipped classes have gained, with the value 0."""
-    if not isinstance(state, dict):
-        return state
-    return {key: _without_added(it) for key, it in state.items() if key not in _ADDED or it != 0}
+    return {answer["path"]: answer["state"] for answer in answers}
 
 
 def shell(servers: str, script: str) -> list[Any]:

@@ -16,7 +16,6 @@ from typing import Any
 from zipfile import ZipFile
 
 import pytest
-from msgspec import msgpack
 
 import quorate
 from quorate.objects import shipped
@@ -68,17 +67,6 @@ def go_on(servers: str, directory: Path, parts: list[str], accounts: bytes) -> N
                 await asyncio.to_thread(use_actors, client, servers, club, parts)
 
         asyncio.run(with_worker())
-
-
-def migrated(listing: dict[str, list[Any]]) -> dict[str, list[Any]]:
-    """The znodes once each queue's jobs have the field ``epoch``. That conversion is a write."""
-    found = dict(listing)
-    for path in [each for each in listing if each.endswith("/queue")]:
-        data, (czxid, _, ctime, *_), *rest = listing[path]
-        state = msgpack.decode(data.encode("latin-1"))
-        state["jobs"] = {key: {"epoch": 0} | job for key, job in state["jobs"].items()}
-        found[path] = [state, czxid, ctime, *rest]
-    return found
 
 
 def use_znodes(client: Any, top: str) -> None:
@@ -174,7 +162,7 @@ def test_an_application_goes_on_after_a_kill(archive: Path, tmp_path: Path) -> N
     with service_of(archive, tmp_path, (1, 2, 3), hosting(tmp_path)) as service:
         service.start()
         has_groups = isinstance(service, Groups)
-        assert migrated(znodes(service.servers)) == migrated(expected["killed"])
+        assert znodes(service.servers) == expected["killed"]
         go_on(service.servers, tmp_path, ["early", "late"], b"new" if has_groups else b"old")
 
 
@@ -195,5 +183,5 @@ def test_an_application_goes_on_from_a_backup(
             done = run(f"snapshot restore {tmp_path / 'backup.q'} {own}")
             assert done.exit_code == 0, done.output
         service.start()
-        assert migrated(znodes(service.servers)) == migrated(expected["backup"])
+        assert znodes(service.servers) == expected["backup"]
         go_on(service.servers, tmp_path, ["early"], b"old")

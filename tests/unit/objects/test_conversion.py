@@ -57,6 +57,23 @@ def test_fields_keep_their_values_and_new_ones_get_defaults(load: Load) -> None:
     assert it.accounts["a"] is it.accounts["b"]
 
 
+@pytest.mark.parametrize("at", [0, 19])
+def test_a_sparse_field_changes_no_stored_state_until_it_is_set(load: Load, at: int) -> None:
+    """The shipped classes gain fields in this way. Instances with and without it can be mixed."""
+    stored = Stored(load(ACCOUNT + BANK))
+    stored.it.accounts["a"] = [load.module.Account("ann", cents) for cents in range(20)]
+    stored.save(load.layout)
+    before = stored.base, load.layout.to_plain(stored.it)
+    more = "    mark: int = field(default=0, metadata={'quorate.sparse': True})\n"
+    layout = load(ACCOUNT + more + BANK)
+    it = stored.switch(layout)
+    assert (stored.base, layout.to_plain(it)) == before
+    it.accounts["a"][at].mark = 7
+    stored.save(layout)
+    for read in (layout.load(stored.base)[0], layout.from_plain(layout.to_plain(it))):
+        assert [each.mark for each in read.accounts["a"]] == [7 * (n == at) for n in range(20)]
+
+
 def test_a_nested_field_is_never_dropped_in_silence(load: Load) -> None:
     """Unless the class says so, or it still has its default."""
     without = ACCOUNT.replace("    cents: int = 0\n", "") + BANK

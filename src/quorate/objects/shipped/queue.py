@@ -20,7 +20,7 @@ class Job:
     attempts_max: int
     due_ms: int
     attempt: int = 0
-    epoch: int = field(default=0, kw_only=True)  # the nodes set it anew after each restore
+    epoch: int = field(default=0, kw_only=True, metadata={"quorate.sparse": True})  # of a restore
 
     @property
     def receipt(self) -> tuple[int, int]:

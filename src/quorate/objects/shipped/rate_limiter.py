@@ -20,8 +20,9 @@ class RateLimiter:
     limit: int = 1
     interval_us: int = 1_000_000
     full_at_us: dict[str, int] = field(default_factory=dict)  # least recently used first
-    exact_period_us: int = field(default=0, kw_only=True)  # 0: limit * interval_us
-    all_full_at_us: int = field(default=0, kw_only=True)  # bounds the debts from a higher limit
+    # The first is 0 for limit * interval_us. The second bounds the debts from a higher limit.
+    exact_period_us: int = field(default=0, kw_only=True, metadata={"quorate.sparse": True})
+    all_full_at_us: int = field(default=0, kw_only=True, metadata={"quorate.sparse": True})
 
     @command
     def configure(self, limit: int, per_ms: int = 1_000) -> None:

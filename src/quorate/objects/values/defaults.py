@@ -34,7 +34,8 @@ def complete(
         Unfit: an attribute has no default.
     """
     if not record.is_plain:
-        state |= {k: make() for k, make in record.defaults.items() if k not in state}
+        present = state.keys() | record.sparse
+        state |= {k: make() for k, make in record.defaults.items() if k not in present}
     missing = sorted(name for name in record.attributes if name not in state)
     missing = [name for name in missing if not (record.is_plain and name in optional)]
     for name in sorted(required_fields(record, catalog).intersection(missing)) if missing else ():

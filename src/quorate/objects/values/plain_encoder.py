@@ -280,7 +280,8 @@ class PlainEncoder:
             return items if is_tuple else dict(zip(state, items, strict=True))
         state, is_root = record.state(value), len(self._ancestors) == 1
         if len(state) < len(record.fields):
-            state = {name: getattr(value, name) for name in record.fields} | state
+            shown = [name for name in record.fields if name in state or name not in record.sparse]
+            state = {name: getattr(value, name) for name in shown} | state
         fields = spec.fields_of(record) or record.specs
         defaults = constant_defaults(record, self._catalog)
         self._spend(len(state))

@@ -118,6 +118,12 @@ class Record:
         )
 
     @cached_property
+    def sparse(self) -> frozenset[str]:
+        """The fields that a stored instance may leave to its class, so that no upgrade edits it."""
+        fields = dataclasses.fields(self.cls) if dataclasses.is_dataclass(self.cls) else ()
+        return frozenset(it.name for it in fields if "quorate.sparse" in it.metadata)
+
+    @cached_property
     def methods(self) -> list[Any]:
         """The syntax trees of the methods of the described class and its bases."""
         return syntax.methods_of(self.cls)
