@@ -8,6 +8,7 @@ import pytest
 import quorate
 from process.behaviour.test_actor_messages import Log
 from quorate.actors.core.batch import Batch
+from quorate.client.actors import handles
 from quorate.objects import shipped
 from simulation.actors.stage import staged
 from support.mutants import catches
@@ -83,6 +84,20 @@ async def test_the_block_of_a_lost_hold_sends_no_message_and_its_worker_goes_on(
         await late
     await on.emptied(Log, "a", "inbox")
     assert await log.read() == ["in time"]
+
+
+def lets_another_client_send(patches):
+    patches.put(handles, "require_order", lambda *_: None)
+
+
+@catches(lets_another_client_send)
+@staged
+async def test_another_client_sends_no_message_in_a_block(on):
+    """Nothing would keep it from arriving after the next holder has entered."""
+    holder, other = await on.connect(), await on.connect()
+    async with holder.lock("/l"):
+        with pytest.raises(quorate.UsageError, match="another client has the hold"):
+            await other.send(other.actor("a", Log).add, "unchecked")
 
 
 @dataclass

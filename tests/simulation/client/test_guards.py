@@ -332,6 +332,19 @@ def test_another_clients_write_that_cannot_check_the_hold_is_refused(groups, nam
     scenario()
 
 
+@catches(lets_another_client_write_unchecked)
+@in_virtual_time()
+async def test_a_client_that_may_not_read_the_lock_cannot_write_in_its_block(ann, bob):
+    """Its check fails as it would on another cluster, but its address shows the cluster."""
+    await ann.authenticate("digest", "ann:secret")
+    private = [quorate.AclEntry(quorate.Permission.ALL, "auth", "")]
+    await ann.create("/l", acl=private)
+    async with ann.lock("/l"):
+        with pytest.raises(quorate.UsageError, match="another client has the hold"):
+            await bob.create("/a")
+    assert await bob.exists("/a") is None
+
+
 @in_virtual_time(groups=2, objects=OBJECTS)
 async def test_such_a_refusal_has_its_cause_and_says_what_was_done_before(ann, bob):
     """A recursive delete meets the object only after it has begun."""

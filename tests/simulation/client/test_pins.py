@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from quorate.client.guards import EnteredBlock
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue
 from support.virtual_time import in_virtual_time, until
@@ -77,3 +78,16 @@ async def test_another_clients_calls_in_a_block_keep_their_order_and_results(ann
         assert znode.data == b"new"
         assert created.stat.czxid > znode.stat.mzxid
         await bob.delete("/d", recursive=True)
+
+
+@in_virtual_time(groups=2, objects=(register(Queue),))
+async def test_the_commands_of_a_client_at_other_addresses_keep_their_order(ann, bob, monkeypatch):
+    """It may be on another cluster, so they are not refused."""
+    monkeypatch.setattr(EnteredBlock, "is_near", lambda block, engine: engine is block.engine)
+    await bob.place("/l", group=2)
+    await bob.create("/d/x", b"old", make_parents=True)
+    mail = bob.object("/d/q", Queue)
+    async with ann.lock("/l"):
+        stat, _, size = await asyncio.gather(bob.set("/d/x", b"new"), mail.put(b""), mail.size())
+        assert (await bob.exists("/d/q")).czxid > stat.mzxid
+        assert size == 1
