@@ -3,13 +3,17 @@
 import asyncio
 import contextvars
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 from fastapi import Depends, FastAPI
+from fastapi.responses import StreamingResponse
 from fastapi.testclient import TestClient
 
 import quorate
+from quorate.client.hooks import pairing
 from support.harness import PATIENCE
+from support.mutants import catches
 
 pytestmark = pytest.mark.process
 
@@ -75,3 +79,29 @@ def test_an_async_dependency_guards_a_plain_endpoint(server, client):
     with pytest.raises(quorate.HoldLost):
         TestClient(app).post("/")
     assert client.get(path).data == b"in time"
+
+
+def lets_a_block_outlive_its_context(patches):
+    patches.put(pairing, "_STEPPERS", ())
+
+
+@pytest.mark.parametrize("route", ["/dependency", "/stream"])
+@catches(lets_a_block_outlive_its_context)
+def test_a_plain_generator_that_fastapi_steps_is_refused_a_block(client, route):
+    """It may call a function that has one, also through a context manager of its own."""
+    path, app = client.create("/guarded-", sequential=True), FastAPI()
+
+    def locked():
+        with client.lock(f"{path}/l"):
+            yield "locked"
+
+    def step():
+        with contextmanager(locked)():
+            return client.set(path, b"in time").version
+
+    app.get("/dependency", dependencies=[Depends(locked)])(lambda: None)
+    app.get("/stream")(lambda: StreamingResponse(locked()))
+    app.get("/steps")(lambda: StreamingResponse(str(step()) for _ in range(2)))
+    with pytest.raises(quorate.UsageError, match="`async def` dependency"):
+        TestClient(app).get(route)
+    assert TestClient(app).get("/steps").text == "12"

@@ -4,7 +4,7 @@ Many callers can be inside ``with semaphore:`` at once. Each such *block* has it
 Python passes nothing from ``__enter__`` to ``__exit__``. This module uses the call stack: both run
 below the frame that has the ``with`` statement, or below methods of one ``ExitStack``.
 
-For example, FastAPI runs the two halves of ``with semaphore: yield`` in any threads of its pool:
+For example, a pool may run the two halves of ``with semaphore: yield`` in any of its threads:
 
     1. Thread 1 starts generator A, which enters. Hold A is recorded under A's frame.
     2. Thread 1 starts generator B, which enters. A's frame is not on the stack, so this is not
@@ -20,7 +20,7 @@ This relies on details of CPython:
 
 Rejected alternatives:
     * Matching by thread or task alone would refuse step 2, and find no block in step 3.
-    * A context variable alone fails because anyio runs each half in a new copy of the context.
+    * A context variable alone fails because each half may run in another context.
     * Releasing the oldest or the newest hold can release that of a block which still runs.
 
 Invariant: a block's hold is never released while the block may still run. An exit that matches no
@@ -43,6 +43,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.hooks.statements import Statement
+from quorate.errors import UsageError
 
 JOB_CONTENDER: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run", default=None)
 """While a job's function runs: the contender that holds the job's lock. Otherwise None."""
@@ -51,6 +52,12 @@ _GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _OWN_MODULES: Final = (__name__, "recipes.blocks", "hooks.statements")
 _IS_OPEN: Final = attrgetter("function")
 _POOLS: Final = ("concurrent.futures.thread", "multiprocessing.pool")
+_STEPPERS: Final = ("anyio._backends._asyncio", "starlette.concurrency")
+"""They run each step of a generator in a copy of the context, and drop it with the guard."""
+_UNGUARDED: Final = (
+    "a plain generator that FastAPI runs cannot hold a lock: the writes after its `yield` would "
+    "have no guard. Take the lock in an `async def` dependency, or in a function without `yield`"
+)
 _ENTERED: Final[ContextVar[tuple[_Block[Any], ...]]] = ContextVar("quorate_blocks", default=())
 _MUTEX: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
 
@@ -79,6 +86,8 @@ class _Block[T]:
                 self.keys.append(each)
                 is_movable = True
             elif not _is_wrapper(each):
+                if self.keys and each.f_globals.get("__name__") in _STEPPERS:
+                    raise UsageError(_UNGUARDED)
                 self.function = each
                 is_movable = is_movable or _runs_in_a_pool(each)
                 break
@@ -119,7 +128,11 @@ class Pairing[T]:
         return block is not None and block.caller == caller and block.pid == os.getpid()
 
     def enter(self, value: T, caller: object, statement: Statement | None = None) -> None:
-        """Record that the caller enters a block. The block's ``exit`` will return ``value``."""
+        """Record that the caller enters a block. The block's ``exit`` will return ``value``.
+
+        Raises:
+            UsageError: the block's context would end before the block does.
+        """
         block = _Block(value, caller)
         if statement is not None:
             statement.also_on_end(partial(self._over.append, block))
