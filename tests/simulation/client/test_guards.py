@@ -338,8 +338,8 @@ async def test_a_client_that_may_not_read_the_lock_cannot_write_in_its_block(ann
     """Its check fails as it would on another cluster, but its address shows the cluster."""
     await ann.authenticate("digest", "ann:secret")
     private = [quorate.AclEntry(quorate.Permission.ALL, "auth", "")]
-    await ann.create("/l", acl=private)
-    async with ann.lock("/l"):
+    async with ann.lock("/l") as hold:
+        await ann.set_acl(hold.path, private)
         with pytest.raises(quorate.UsageError, match="another client has the hold"):
             await bob.create("/a")
     assert await bob.exists("/a") is None
