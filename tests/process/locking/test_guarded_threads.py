@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 from fastapi import Depends, FastAPI
+from fastapi.concurrency import contextmanager_in_threadpool, run_in_threadpool
 from fastapi.responses import StreamingResponse
 from fastapi.testclient import TestClient
 
@@ -85,7 +86,7 @@ def lets_a_block_outlive_its_context(patches):
     patches.put(pairing, "_STEPPERS", ())
 
 
-@pytest.mark.parametrize("route", ["/dependency", "/stream"])
+@pytest.mark.parametrize("route", ["/dependency", "/stream", "/pool"])
 @catches(lets_a_block_outlive_its_context)
 def test_a_plain_generator_that_fastapi_steps_is_refused_a_block(client, route):
     """It may call a function that has one, also through a context manager of its own."""
@@ -95,13 +96,36 @@ def test_a_plain_generator_that_fastapi_steps_is_refused_a_block(client, route):
         with client.lock(f"{path}/l"):
             yield "locked"
 
+    async def in_the_pool():
+        async with contextmanager_in_threadpool(client.lock(f"{path}/l")):
+            yield
+
+    @contextmanager(locked)()
     def step():
-        with contextmanager(locked)():
-            return client.set(path, b"in time").version
+        return client.set(path, b"in time").version
 
     app.get("/dependency", dependencies=[Depends(locked)])(lambda: None)
+    app.get("/pool", dependencies=[Depends(in_the_pool)])(lambda: None)
     app.get("/stream")(lambda: StreamingResponse(locked()))
     app.get("/steps")(lambda: StreamingResponse(str(step()) for _ in range(2)))
     with pytest.raises(quorate.UsageError, match="`async def` dependency"):
         TestClient(app).get(route)
     assert TestClient(app).get("/steps").text == "12"
+    assert asyncio.run(run_in_threadpool(step)) == 3
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+@pytest.fixture
+async def held(server):
+    async with quorate.connect(server.hosts) as own, own.lock("/held-by-a-fixture") as hold:
+        yield hold
+
+
+@pytest.mark.anyio
+async def test_a_fixture_that_anyio_steps_may_have_a_block(held):
+    """Its steps run in one task, which keeps the context."""
+    assert held.is_sure

@@ -53,10 +53,12 @@ _OWN_MODULES: Final = (__name__, "recipes.blocks", "hooks.statements")
 _IS_OPEN: Final = attrgetter("function")
 _POOLS: Final = ("concurrent.futures.thread", "multiprocessing.pool")
 _STEPPERS: Final = ("anyio._backends._asyncio", "starlette.concurrency")
-"""They run each step of a generator in a copy of the context, and drop it with the guard."""
+"""Their threads run each call in a copy of the context, and then drop it with the guard."""
 _UNGUARDED: Final = (
-    "a plain generator that FastAPI runs cannot hold a lock: the writes after its `yield` would "
-    "have no guard. Take the lock in an `async def` dependency, or in a function without `yield`"
+    "FastAPI's thread pool cannot enter a lock's block, directly or in a plain generator: if the "
+    "block outlasts that step, its writes have no guard. Put the whole block into a function "
+    "without `yield`, or use `async with` and the client of quorate.connect in an `async def` "
+    "dependency"
 )
 _ENTERED: Final[ContextVar[tuple[_Block[Any], ...]]] = ContextVar("quorate_blocks", default=())
 _MUTEX: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
@@ -86,7 +88,7 @@ class _Block[T]:
                 self.keys.append(each)
                 is_movable = True
             elif not _is_wrapper(each):
-                if self.keys and each.f_globals.get("__name__") in _STEPPERS:
+                if _is_stepper(each):
                     raise UsageError(_UNGUARDED)
                 self.function = each
                 is_movable = is_movable or _runs_in_a_pool(each)
@@ -232,7 +234,14 @@ def _runs_in_a_pool(frame: FrameType | None) -> bool:
     return False
 
 
+def _is_stepper(frame: FrameType) -> bool:
+    is_in_a_task = frame.f_code.co_flags & inspect.CO_COROUTINE  # as in anyio's runner of tests
+    return frame.f_globals.get("__name__") in _STEPPERS and not is_in_a_task
+
+
 def _is_wrapper(frame: FrameType) -> bool:
     """Whether ``frame`` is of ``contextlib`` or an ``__enter__``, and so enters for its caller."""
-    is_contextlib = frame.f_globals.get("__name__") == "contextlib"
-    return is_contextlib or frame.f_code.co_name in ("__enter__", "__aenter__")
+    name = frame.f_code.co_name
+    if frame.f_globals.get("__name__") == "contextlib":
+        return name != "inner"  # a decorator, which has a whole ``with`` statement
+    return name in ("__enter__", "__aenter__")
