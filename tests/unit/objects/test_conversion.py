@@ -74,6 +74,14 @@ def test_a_sparse_field_changes_no_stored_state_until_it_is_set(load: Load, at: 
         assert [each.mark for each in read.accounts["a"]] == [7 * (n == at) for n in range(20)]
 
 
+def test_a_sparse_field_in_a_slot_gets_its_default(load: Load) -> None:
+    """A user's subclass of a shipped class may have slots."""
+    stored = bank(load, 5)
+    more = "    mark: int = field(default=3, metadata={'quorate.sparse': True})\n"
+    slotted = ACCOUNT.replace("@dataclass", "@dataclass(slots=True)")
+    assert stored.switch(load(slotted + more + BANK)).accounts["a"][0].mark == 3
+
+
 def test_a_nested_field_is_never_dropped_in_silence(load: Load) -> None:
     """Unless the class says so, or it still has its default."""
     without = ACCOUNT.replace("    cents: int = 0\n", "") + BANK
