@@ -1,7 +1,7 @@
 """A recursive delete spares a subtree that is in use, and ``force`` gives no lock two holders."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -123,6 +123,27 @@ async def test_a_forced_delete_outlasts_the_session_of_a_silent_holder(cluster, 
     async with cluster.connect(session_timeout_ms=50_000) as ann:
         await ann.lock("/app/lock").acquire()
         with cluster.cut(ann):
+            await bob.delete("/app", recursive=True, force=True)
+    assert await bob.exists("/app") is None
+
+
+@pytest.mark.long
+@in_virtual_time()
+async def test_a_forced_delete_waits_for_a_holder_that_comes_after_its_first_look(
+    cluster, bob, monkeypatch
+):
+    """That holder falls silent, for longer than the deleter's request timeout."""
+
+    async def come_meanwhile(self, stats):
+        monkeypatch.undo()
+        await ann.lock("/app/lock").acquire()
+        cuts.enter_context(cluster.cut(ann))
+        return await self._held_objects(stats)
+
+    await bob.create("/app/lock", make_parents=True)
+    monkeypatch.setattr(Subtree, "_held_objects", come_meanwhile)
+    async with cluster.connect(session_timeout_ms=50_000) as ann:
+        with ExitStack() as cuts:
             await bob.delete("/app", recursive=True, force=True)
     assert await bob.exists("/app") is None
 

@@ -52,7 +52,7 @@ class Subtree:
         self._client, self._engine, self._root, self._path = client, engine, root, path
         self._condition, self._due_ms = condition, due_ms
         self.waits_for_holders = False
-        self._first: set[str] | None = None
+        self._first: set[str] = set()  # of the first pass that found something in use
 
     def clear(self, *, force: bool) -> list[Any]:
         """Delete the descendants, deepest first; return the outcome of each write.
@@ -70,7 +70,7 @@ class Subtree:
         in_use = [each for each, stat in stats.items() if self._is_in_use(each, stat)]
         if in_use and not force:
             raise self._refusal(in_use[0], "part of a lock, or another session's ephemeral znode")
-        self._first = first = set(in_use) if self._first is None else self._first
+        self._first = first = self._first or set(in_use)
         self.waits_for_holders = any(stats[it].cversion == BROKEN for it in first & stats.keys())
         held = self._held_objects(stats)
         if held and not force:
