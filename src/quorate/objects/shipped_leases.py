@@ -121,9 +121,8 @@ def class_with_holders(cls: type) -> str:
 
 
 def class_for_imports(cls: type) -> str:
-    """The class with holders, or else with ``COUNTERS``, that a class is or inherits from."""
-    name = _shipped_class(cls)
-    return class_with_holders(cls) or (name if name in COUNTERS else "")
+    """The class with holders, or else the shipped one, that a class is or inherits from."""
+    return class_with_holders(cls) or _shipped_class(cls)
 
 
 def has_session_leases(cls: type) -> bool:

@@ -48,7 +48,7 @@ IMPORT_HEAD: Final = Struct(">qq?")
 SAVED: Final = b".saved"
 """A pseudo-query of level 3. Without a class: ``SAVED_HEAD`` and the object's saved state, if any.
 
-With a class: the class with holders, or ``KeyValue``, that it is or inherits from, if any.
+With a class: the class with holders, or the shipped one, that it is or inherits from, if any.
 """
 SAVED_HEAD: Final = Struct(">qI")
 """The shape and the declared version of the code that has saved a state."""

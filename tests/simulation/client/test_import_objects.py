@@ -166,3 +166,11 @@ async def test_the_saved_state_shows_what_get_does_to_the_same_readers(cluster, 
     await client.set_acl("/app", ANN_READS)
     with pytest.raises(quorate.NoAuth):
         await ask()
+
+
+def test_a_shipped_class_of_an_earlier_release_means_the_same_by_its_bytes():
+    """Otherwise a repeated import would offer to overwrite a limiter that it has just made."""
+    then = Saved(1, 1, b"\x80", [])
+    item = choices.Item("/it", b"", (), object=choices.Object("RateLimiter", then, 0))
+    now = choices.Present(b"", None, (), "RateLimiter", then._replace(shape=2), "RateLimiter")
+    assert not choices.differences(item, now) and not now.can_have_holders

@@ -85,7 +85,7 @@ class Present(NamedTuple):
 
     Attributes:
         saved: an object's state.
-        kind: the class with holders, or ``KeyValue``, that the object's class is or inherits from.
+        kind: the class with holders, or the shipped one, that its class is or inherits from.
     """
 
     data: bytes
@@ -98,7 +98,7 @@ class Present(NamedTuple):
     @property
     def can_have_holders(self) -> bool:
         """Whether it is a lock, semaphore, barrier or queue."""
-        return self.kind not in ("", "KeyValue")
+        return self.kind not in ("", "Counter", "KeyValue", "RateLimiter")
 
 
 class Plan(NamedTuple):
@@ -298,7 +298,7 @@ def _is_same_state(it: Object, present: Present) -> bool:
     """The numbers that an import raises may be higher now, but not lower."""
     saved, name, own = it.saved, present.kind if present.kind in COUNTERS else "", present.saved
     # Other code may mean something else by the same bytes.
-    is_known = it.class_name == name or (own and saved.shape in (0, own.shape))
+    is_known = it.class_name == present.kind or (own and saved.shape in (0, own.shape))
     if saved.calls or (own and (saved.version != own.version or not is_known)):
         return False
     if saved.shape and own and not name:

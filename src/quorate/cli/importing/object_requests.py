@@ -43,7 +43,7 @@ async def require_class(client: Client, path: str, it: Object) -> str:
     """Raise ``Refused`` unless the owner of the path can import an object of this class.
 
     Returns:
-        The class with holders, or ``KeyValue``, that it is or inherits from; else empty.
+        The class with holders, or the shipped one, that it is or inherits from; else empty.
     """
     await require_imports(client, path, "an object")
     name = it.class_name.encode()
