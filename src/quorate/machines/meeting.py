@@ -14,6 +14,7 @@ from quorate.errors import SettingsError
 from quorate.machines.agent import Key
 from quorate.machines.placement import first_plan
 from quorate.machines.records import Machine, Plan, Report, Stage
+from quorate.protocol.shards import ROOT_GROUP
 
 GREET_MS: Final = 500
 """So often a machine shows its plan to those that it does not know to be up."""
@@ -74,6 +75,16 @@ def choose_plan(own: Card, others: Collection[Card]) -> Plan | str:
         return "the founders listen for machines of an earlier namespace"
     plan = first_plan([card.machine for card in cards], founding.groups, founding.replicas)
     return replace(plan, backup=founding.backup)
+
+
+def keeps_greeting_founders(plan: Plan, machine: Machine, founding: Founding) -> bool:
+    """Whether a machine must greet the founders even while they count as up.
+
+    A killed founder does until its session ends, which can be after it has listened in vain. A
+    machine learns that sooner only if the root group has stopped, so one of its hosts must call.
+    """
+    is_host = machine.id in plan.groups[ROOT_GROUP].replicas.values()
+    return is_host and machine.name not in founding.founders
 
 
 def check_options(

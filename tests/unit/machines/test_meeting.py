@@ -1,6 +1,8 @@
 """When founders make the first plan, and which plan a new machine follows instead."""
 
+import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -8,6 +10,7 @@ from quorate.errors import SettingsError
 from quorate.machines import meeting
 from quorate.machines.meeting import Card, Founding, check_options
 from quorate.machines.records import Machine, Plan, Stage, decode, encode
+from quorate.node.machines import meeting as greeting
 from support.mutants import catches
 
 FOUNDING = Founding({name: f"{name}:2181" for name in "abc"}, [1, 2], 3)
@@ -82,3 +85,30 @@ def test_a_founder_names_the_options_that_count_no_more():
     changed = replace(FOUNDING, groups=[1, 2, 3], replicas=1)
     assert len(check_options(founded(), card("a").machine, changed, bool)) == 2
     assert not check_options(founded(), card("d").machine, changed, bool)
+
+
+def trusts_the_sessions_of_founders(patches):
+    patches.put(greeting, "keeps_greeting_founders", lambda *_: False)
+
+
+@catches(trusts_the_sessions_of_founders)
+def test_a_joined_host_of_the_root_greets_founders_that_count_as_up():
+    """A wiped founder would otherwise found a new namespace before its old session ends."""
+
+    async def greeted_by(name):
+        async def note(addresses):
+            called.extend(addresses)
+
+        called, agent = [], SimpleNamespace(plan=plan, machine=card(name).machine)
+        settings = SimpleNamespace(founders={}, join=["a"], founding=FOUNDING, rebuild_after_ms=1)
+        it = greeting.Meeting(settings, agent, None)
+        it._cards, it._restore_root = note, lambda: None
+        task = asyncio.create_task(it.greet(lambda _: True))
+        for _ in range(3):
+            await asyncio.sleep(0)
+        task.cancel()
+        return called
+
+    plan = founded()
+    plan.groups[1].wanted[4] = "d1"
+    assert [asyncio.run(greeted_by(name)) for name in "bde"] == [[], ["a"], []]

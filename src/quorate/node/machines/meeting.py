@@ -16,7 +16,7 @@ from quorate.client.clock import now_ms
 from quorate.cluster.addresses import Address
 from quorate.errors import QuorateError, SettingsError
 from quorate.machines.agent import Agent
-from quorate.machines.meeting import GREET_MS, LISTEN_MS, Card, choose_plan
+from quorate.machines.meeting import GREET_MS, LISTEN_MS, Card, choose_plan, keeps_greeting_founders
 from quorate.machines.records import Plan, Report, decode, encode
 from quorate.machines.restoring import REPORT_AGE_MS_MAX, Restorer
 from quorate.node.machines.nodes import Ask
@@ -87,7 +87,9 @@ class Meeting:
                 self._restore_root()
                 calls = {at: call for at, call in calls.items() if not call.done()}
                 away = [each for at, each in plan.machines.items() if not is_up(at)]
-                named = [] if is_up(self._agent.machine.id) else self._named
+                own = self._agent.machine
+                keeps_on = keeps_greeting_founders(plan, own, self._settings.founding)
+                named = self._named if keeps_on or not is_up(own.id) else []
                 for at in {*named, *(Address(each.host, each.port) for each in away)} - {*calls}:
                     calls[at] = asyncio.create_task(self._cards([at]))
                 await asyncio.sleep(GREET_MS / 1000)
