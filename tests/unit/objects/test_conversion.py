@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from quorate.objects.values import Layout, Unfit
+from quorate.objects.values import Layout, Unfit, writer
 from quorate.objects.values.lineage import FIELD_INFO_BYTES_MAX, SHAPES_MAX, Lineage
+from quorate.objects.values.records import Record
 from support.value_layouts import Load, box, load
 
 __all__ = ["load"]
@@ -72,6 +73,28 @@ def test_a_sparse_field_changes_no_stored_state_until_it_is_set(load: Load, at: 
     stored.save(layout)
     for read in (layout.load(stored.base)[0], layout.from_plain(layout.to_plain(it))):
         assert [each.mark for each in read.accounts["a"]] == [7 * (n == at) for n in range(20)]
+
+
+def test_instances_with_and_without_a_sparse_field_are_saved_by_column(
+    load: Load, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An upgraded queue has both. One by one they give the same bytes, five times as slowly."""
+    layout = load(
+        ACCOUNT + "    mark: int = field(default=0, metadata={'quorate.sparse': 1})\n" + BANK
+    )
+    it = load.module.Box({"a": [load.module.Account("ann", n, n) for n in range(1_000)]})
+    for account in it.accounts["a"][:900]:
+        del account.mark
+    with monkeypatch.context() as slowly:
+        slowly.setattr(writer, "_MANY", 1_001)
+        expected = layout.save(it, 1 << 20)[0]
+    visited, state = [], Record.state
+    monkeypatch.setattr(Record, "state", lambda self, it: visited.append(it) or state(self, it))
+    assert layout.save(it, len(expected))[0] == expected
+    assert len(visited) < 20
+    it.accounts["a"][-1].mark = "wrong"
+    with pytest.raises(Unfit, match="mark"):
+        layout.save(it, 1 << 20)
 
 
 def test_a_sparse_field_in_a_slot_gets_its_default(load: Load) -> None:

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from enum import Enum, Flag
 from functools import cached_property, partial
-from itertools import repeat
+from itertools import groupby, repeat
 from operator import itemgetter, setitem
 from pathlib import PurePath
 from types import BuiltinFunctionType, MemberDescriptorType, ModuleType
@@ -280,6 +280,13 @@ def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...]
         return names, [list(map(itemgetter(name), states)) for name in names]
     except AttributeError, KeyError:
         return (), []
+
+
+def runs_of(record: Record, values: Collection[Any]) -> Sequence[Collection[Any]]:
+    """Split instances, in order, where some have a sparse field and the next ones lack it."""
+    if not (record.sparse and record.has_dict):
+        return [values]
+    return [list(run) for _, run in groupby(values, lambda it: len(vars(it)))]
 
 
 def plain_value(member: Any) -> Any:

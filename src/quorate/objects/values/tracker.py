@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from quorate.objects.values import format as f
 from quorate.objects.values.format import DEPTH_MAX, MISFIT, SCALARS, Unfit, encode
-from quorate.objects.values.records import ABSENT, Catalog, Record, columns_of
+from quorate.objects.values.records import ABSENT, Catalog, Record, columns_of, runs_of
 from quorate.objects.values.specs import ANY, Spec
 from quorate.objects.values.writer import Writer
 
@@ -420,10 +420,14 @@ def _columns(record: Record, alike: Collection[Any]) -> Iterable[tuple[str, Coll
         names, columns = columns_of(record, alike)
         if names:
             return sorted(zip(names, columns, strict=True))
-    found = defaultdict(list)
-    for it in alike:
-        for name, value in record.state(it).items():
-            found[name].append(value)
+    found: dict[str, list[Any]] = defaultdict(list)
+    if len(runs := runs_of(record, alike)) > 1:
+        for name, column in chain.from_iterable(_columns(record, run) for run in runs):
+            found[name] += column
+    else:
+        for it in alike:
+            for name, value in record.state(it).items():
+                found[name].append(value)
     return sorted(found.items())
 
 

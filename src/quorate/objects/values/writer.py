@@ -24,6 +24,7 @@ from quorate.objects.values.records import (
     member_form,
     member_names,
     plain_value,
+    runs_of,
 )
 
 _TEXTS: Final = frozenset({str, bytes})
@@ -248,6 +249,10 @@ class Writer:
                 rows = self._rows(values, next(iter(kinds)))
                 if rows is not None:
                     return rows
+                record = self._catalog.by_class.get(next(iter(kinds)))
+                if record is not None and len(runs := runs_of(record, values)) > 1:
+                    self._least_bytes -= len(values)  # each run spends its share again
+                    return [row for run in runs for row in self._all(run, depth, kinds)]
         try:
             return list(map(self.value, values, repeat(depth)))
         except Unfit as error:
