@@ -104,6 +104,9 @@ class Load:
 
 async def main(servers):
     options = {"session_timeout_ms": PATIENCE_MS, "request_timeout_ms": PATIENCE_MS}
+    # A killed node resets a busy connection. The client of 0.3.0 then gives up its holds unless
+    # another node answers within this timeout, and a busy machine takes more than its 500 ms.
+    options["hangup_timeout_ms"] = PATIENCE_MS // 2
     names = ("write", "transact", "lock", "ring", "queue", "call", "send", "merge")
     lines, loop = asyncio.StreamReader(), asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
