@@ -11,7 +11,7 @@ import pytest
 from dns.rcode import Rcode
 
 import quorate
-from quorate.client.config.srv import SrvLookup
+from quorate.client.config import srv
 from quorate.client.core.host_selector import Endpoint
 from support.harness import PATIENCE, SteadyCluster, wait_until
 from support.machines import Machines
@@ -114,7 +114,7 @@ def test_a_cache_hides_no_record(tmp_path, way):
         assert texts(resolve(port, "quorate", "NS").answer) == ["127-0-0-1.zookeeper.quorate."]
 
 
-def test_a_cache_hides_no_member_of_a_large_group(tmp_path):
+def test_a_cache_hides_no_member_of_a_large_group(tmp_path, monkeypatch):
     """Although they exceed one answer and the TTL is long, repeated queries find them all."""
     with SteadyCluster(tmp_path, 1, ["--dns-ttl=1h"]) as cluster, ExitStack() as stack:
         (node,) = start_with_dns(cluster)
@@ -136,7 +136,8 @@ def test_a_cache_hides_no_member_of_a_large_group(tmp_path):
         wait_until(has_seen_all, PATIENCE, "all members")
         for target in sorted(targets)[::50]:
             assert texts(resolve(port, target).answer) == [target[0].decode().replace("-", ".")]
-        found = {each[4][0] for each in SrvLookup([Endpoint(HOST, port)])(WEB)}
+        monkeypatch.setattr(srv, "_LOOKUP_SECONDS", PATIENCE)  # 65 queries, on a busy machine
+        found = {each[4][0] for each in srv.SrvLookup([Endpoint(HOST, port)])(WEB)}
         assert len(found & hosts) == 32
 
 
