@@ -74,7 +74,7 @@ def choose_plan(own: Card, others: Collection[Card]) -> Plan | str:
     if not all(card.has_listened for card in cards):
         return "the founders listen for machines of an earlier namespace"
     plan = first_plan([card.machine for card in cards], founding.groups, founding.replicas)
-    return replace(plan, backup=founding.backup)
+    return replace(plan, backup=founding.backup, founders=sorted(founding.founders))
 
 
 def keeps_greeting_founders(plan: Plan, machine: Machine, founding: Founding) -> bool:

@@ -109,6 +109,7 @@ class Plan:
         waits: what the coordinator cannot do now, in words.
         backup: tells the file that the first groups were restored from; empty if they began empty.
         written_off: groups that have left, and may not have handed over their data.
+        founders: their names; empty if the release that made the plan did not record them.
     """
 
     origin: str
@@ -124,6 +125,7 @@ class Plan:
     waits: list[str] = field(default_factory=list)
     backup: str = ""
     written_off: list[int] = field(default_factory=list)
+    founders: list[str] = field(default_factory=list)
 
     def servers(self, number: int) -> str:
         """The client addresses of a group."""

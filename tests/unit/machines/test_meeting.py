@@ -93,22 +93,25 @@ def trusts_the_sessions_of_founders(patches):
 
 @catches(trusts_the_sessions_of_founders)
 def test_a_joined_host_of_the_root_greets_founders_that_count_as_up():
-    """A wiped founder would otherwise found a new namespace before its old session ends."""
+    """A wiped founder would otherwise found a new namespace before its old session ends.
+
+    The host may have joined through a machine that is no founder.
+    """
 
     async def greeted_by(name):
         async def note(addresses):
             called.extend(addresses)
 
         called, agent = [], SimpleNamespace(plan=plan, machine=card(name).machine)
-        settings = SimpleNamespace(founders={}, join=["a"], founding=FOUNDING, rebuild_after_ms=1)
+        settings = SimpleNamespace(founders={}, join=["e"], founding=FOUNDING, rebuild_after_ms=1)
         it = greeting.Meeting(settings, agent, None)
         it._cards, it._restore_root = note, lambda: None
         task = asyncio.create_task(it.greet(lambda _: True))
         for _ in range(3):
             await asyncio.sleep(0)
         task.cancel()
-        return called
+        return sorted(getattr(each, "host", each) for each in called)
 
     plan = founded()
     plan.groups[1].wanted[4] = "d1"
-    assert [asyncio.run(greeted_by(name)) for name in "bde"] == [[], ["a"], []]
+    assert [asyncio.run(greeted_by(name)) for name in "bde"] == [[], [*"abce"], []]

@@ -86,9 +86,13 @@ class Meeting:
                     self._follow(card, plan.origin)
                 self._restore_root()
                 calls = {at: call for at, call in calls.items() if not call.done()}
-                away = [each for at, each in plan.machines.items() if not is_up(at)]
                 own = self._agent.machine
                 keeps_on = keeps_greeting_founders(plan, own, self._settings.founding)
+                away = [
+                    each
+                    for at, each in plan.machines.items()
+                    if not is_up(at) or (keeps_on and each.name in plan.founders)
+                ]
                 named = self._named if keeps_on or not is_up(own.id) else []
                 for at in {*named, *(Address(each.host, each.port) for each in away)} - {*calls}:
                     calls[at] = asyncio.create_task(self._cards([at]))
