@@ -97,6 +97,18 @@ def test_instances_with_and_without_a_sparse_field_are_saved_by_column(
         layout.save(it, 1 << 20)
 
 
+def test_an_upgrade_reads_a_sparse_field_that_the_state_lacks(load: Load) -> None:
+    """It must pass every field on, in the object and in a part that no longer fits its class."""
+    mark = "mark: int = field(default=3, metadata={'quorate.sparse': True})"
+    stored = bank(load, 250)
+    stored.switch(load(f"{ACCOUNT}    {mark}\n{BANK}    {mark}\n"))
+    account = ACCOUNT.replace("cents: int", "euros: float")
+    made = "{'a': [Account(a.owner, a.cents / 100, a.mark) for a in old.accounts['a']]}, old.mark"
+    upgrade = f"    @classmethod\n    def upgrade(cls, old):\n        return cls({made})\n"
+    it = stored.switch(load(f"{account}    {mark}\n{BANK}    {mark}\n{upgrade}"))
+    assert it == load.module.Box({"a": [load.module.Account("ann", 2.5, 3)]}, 3)
+
+
 def test_a_sparse_field_in_a_slot_gets_its_default(load: Load) -> None:
     """A user's subclass of a shipped class may have slots."""
     stored = bank(load, 5)

@@ -115,7 +115,7 @@ class Converter:
         name = name or next(iter(self._old_info or ()), "")
         try:
             if self._is_lenient:
-                return self._view(old, f.RECORD, name, state)
+                return self._view(old, f.RECORD, name, state, self._root)
             it = self._instance(old, name, state, self._root, spec, aliases)
             self._check_models()
             return it
@@ -326,7 +326,7 @@ class Converter:
             return value
         if self._is_lenient:
             if record is None or not self._fits(name, state, record):
-                return self._view(value, value.__quorate_form__[0], name, state)
+                return self._view(value, value.__quorate_form__[0], name, state, record)
             return self._instance(value, name, state, record, spec)
         is_tuple = type(value) is View and value.__quorate_form__[0] == f.NAMED_TUPLE
         if record is None and is_tuple and self._by_annotation and not spec.records:
@@ -398,8 +398,12 @@ class Converter:
         has_all = state.keys() >= required_fields(record, self._catalog)
         return has_all and all(self._can_hold(name, field, record, state) for field in state)
 
-    def _view(self, value: Any, kind: int, name: str, state: dict[str, Any]) -> View:
+    def _view(
+        self, value: Any, kind: int, name: str, state: dict[str, Any], record: Record | None
+    ) -> View:
         view = self._converted[id(value)] = View(kind, name)
+        if record is not None:  # an upgrade reads these too, although a state may lack them
+            state = state | {k: record.defaults[k]() for k in sorted(record.sparse - state.keys())}
         vars(view).update({k: self._convert(it, ANY, ABSENT, Change.NO) for k, it in state.items()})
         return view
 
