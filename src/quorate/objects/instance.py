@@ -57,6 +57,9 @@ _OFFSET: Final = Struct(">q")
 _HAS_OFFSET: Final = 4
 IS_STORED: Final = 8
 _CALLS_MIN: Final = 128
+_REPLAY_STEPS_PER_BYTE: Final = 4
+"""Bounds a rebuild. Saving many small records costs about a step for each byte, so the saves
+between costly calls add a quarter to their time."""
 _GROWTH_BYTES: Final = 16
 _RESULT_TAG: Final = RESULT[0]
 _ASKED_AT: Final = CALL_HEAD.size
@@ -322,7 +325,7 @@ class Instance:
         kind, _, _, shape, version, _, _ = self.history
         self.history = History(kind, base, [], shape, version)
         self._tracker, self.size_bound = tracker, len(base)
-        self._replay_steps_left = _CALLS_MIN * CALL_STEPS + len(base)  # bounds a rebuild
+        self._replay_steps_left = _CALLS_MIN * CALL_STEPS + _REPLAY_STEPS_PER_BYTE * len(base)
 
     # ---- calls ---------------------------------------------------------------------------------
 

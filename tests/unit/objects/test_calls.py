@@ -414,3 +414,21 @@ def test_damaged_requests_are_answered_alike_by_all_replicas() -> None:
         with suppress(quorate.QuorateError):
             tags.add(replicas.send(request)[:1])
     assert tags >= {wire.RESULT, wire.PARKED, wire.FAILED, wire.INACTIVE}
+
+
+def test_costly_calls_on_a_large_object_are_saved_seldom_and_bound_a_rebuild() -> None:
+    """Each ``take`` looks at all delayed jobs. A save costs as much as about eight of them."""
+    replicas = Replicas(shipped.Queue)
+    replicas.call("put", b"", 10**9)
+    instance, methods = replicas.instance(), replicas.kind.interface.methods
+
+    def run(name: str, *args: object) -> int:
+        answer = instance.command(wire.pack_call(methods[name].encode(args, {}), 1_000, DATE_MS, 1))
+        assert answer[:1] == wire.RESULT
+        return len(instance.history.calls)
+
+    for delay_ms in [10**9] * 2_000 + [0] * 200:
+        run("put", b"", delay_ms)
+    instance.base()
+    unsaved = [run("take") for _ in range(200)]
+    assert 25 <= max(unsaved) <= 60
