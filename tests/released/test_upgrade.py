@@ -1,4 +1,8 @@
-"""Real nodes of the last release are upgraded one at a time, while its clients go on working."""
+"""Real nodes of the last release are upgraded one at a time, while its clients go on working.
+
+The tests under load run alone: their bursts take most of both cores, and a restarted node catches
+up only with the time that is left.
+"""
 
 import asyncio
 import json
@@ -199,6 +203,7 @@ def assert_agreement(cluster: Cluster) -> None:
         assert '"object_repaired"' not in node.log
 
 
+@pytest.mark.alone
 @pytest.mark.lasts(seconds=60)
 def test_a_cluster_with_tls_and_a_policy_is_upgraded_under_load(tmp_path: Path) -> None:
     """No call fails, nothing acknowledged is lost or done twice, and no lock has two holders."""
@@ -222,6 +227,7 @@ def test_a_cluster_with_tls_and_a_policy_is_upgraded_under_load(tmp_path: Path) 
         assert_agreement(cluster)
 
 
+@pytest.mark.alone
 @pytest.mark.lasts(seconds=60)
 def test_groups_with_a_policy_are_upgraded_under_load(tmp_path: Path) -> None:
     """The same holds while transactions and moves go between an old group and an upgraded one."""
@@ -242,6 +248,7 @@ def test_groups_with_a_policy_are_upgraded_under_load(tmp_path: Path) -> None:
         assert_agreement(groups[2])
 
 
+@pytest.mark.alone
 @pytest.mark.lasts(seconds=60)
 def test_a_cluster_that_is_held_at_level_2_is_upgraded_under_load(tmp_path: Path) -> None:
     """The same holds, and the level rises once an upgraded node leads."""
