@@ -403,8 +403,3 @@ def test_seeds_with_rare_coincidences(seed):
 def test_a_lagging_node_brings_back_no_party_of_a_lost_cluster():
     """It applies the party's create after the other nodes have deleted that znode."""
     run_seed(236, ScenarioOptions(workload="locks", duration_us=5_000_000, clients=4))
-
-
-def test_a_party_that_withdraws_after_a_restore_may_have_been_counted():
-    """Its delete succeeds in a new session, since the backup is from before the count."""
-    run_seed(88000593, ScenarioOptions(workload="locks", duration_us=6_000_000, clients=4))

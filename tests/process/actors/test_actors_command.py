@@ -12,6 +12,7 @@ import quorate
 from quorate.cli.main import cli
 from quorate.client import CREATOR_ACL
 from quorate.errors import QuorateError, UsageError
+from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import actor_records as records
 from quorate.protocol.actor_layout import Actor, partition_of
 from quorate.protocol.actor_records import Letter, Record, Reminder, State
@@ -214,4 +215,6 @@ async def test_foreign_and_garbled_znodes_break_no_listing(quorate_actors, quora
         with pytest.raises(UsageError, match="may have made it again"):
             await run("retry", call := f"Till-{ANN.partition}-f9")
         assert await run("retry", "--all", "--json") == {"retried": [], "calls": [call]}
-        await run("drop", call)
+        with Patches() as patches:  # the mutant, which makes that call a second time
+            patches.put(records, "is_plain_call", lambda _: False)
+            assert await run("retry", "--all", "--json") == {"retried": [call]}

@@ -7,7 +7,9 @@ import warnings
 import pytest
 
 import quorate
+from quorate.client.recipes.hold import Hold
 from support.behaviour import behaviour
+from support.mutants import catches, rewritten
 from support.resets import reset_and_freeze
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux to reset a socket")
@@ -26,6 +28,7 @@ async def test_a_hold_outlasts_a_reset(site, ann):
     assert hold.is_sure
 
 
+@catches(rewritten(Hold.sure_for_ms.fget, " or not engine.is_open", ""))
 def test_a_hold_ends_with_its_event_loop(quorate_server):
     """A real uvloop closes its sockets in order as it ends, so the node soon frees the lock."""
 
@@ -35,6 +38,7 @@ def test_a_hold_ends_with_its_event_loop(quorate_server):
 
     with warnings.catch_warnings(action="ignore", category=ResourceWarning):
         client, hold = pytest.importorskip("uvloop").run(acquire())
-        assert not hold.is_sure
+        is_sure = hold.is_sure
         del client, hold
         gc.collect()
+    assert not is_sure

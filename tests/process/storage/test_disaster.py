@@ -6,14 +6,24 @@ from pathlib import Path
 import pytest
 
 from faults.workloads.steady import steady_writes
+from quorate.cli.snapshot import restore
+from released.commands import run
 from support.harness import Cluster, SteadyCluster, run_quorate
 from support.kazoo_client import client
+from support.mutants import catches, rewritten
 
 pytestmark = pytest.mark.process
 
 
 def members_of(cluster: Cluster) -> list[str]:
     return ["--cluster", cluster.members]
+
+
+@catches(rewritten(restore.command.callback, "if not spare:", "if False:"))
+def restore_too_early(backup: Path, data: Path) -> None:
+    early = run(f"snapshot restore {backup} --data {data} --id 1 --cluster 1=127.0.0.1:1")
+    assert (early.exit_code, data.exists()) == (2, False)
+    assert "still has a leader" in early.stderr
 
 
 def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None:
@@ -34,9 +44,7 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
         assert again.returncode == 2
         assert "exists" in again.stderr
         copy = "--data", str(tmp_path / "copy"), "--id", "1", "--cluster", "1=127.0.0.1:1"
-        early = run_quorate("snapshot", "restore", str(backup), *copy)
-        assert (early.returncode, (tmp_path / "copy").exists()) == (2, False)
-        assert "still has a leader" in early.stderr
+        restore_too_early(backup, tmp_path / "early")
         assert run_quorate("snapshot", "restore", str(backup), *copy, "--spare").returncode == 0
     with SteadyCluster(tmp_path / "new") as new:
         for node in new.nodes.values():

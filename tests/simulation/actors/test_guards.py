@@ -9,9 +9,9 @@ import quorate
 from process.behaviour.test_actor_messages import Log
 from quorate.actors.core.batch import Batch
 from quorate.client.actors import handles
-from quorate.objects import shipped
+from quorate.objects import context, shipped
 from simulation.actors.stage import staged
-from support.mutants import catches
+from support.mutants import catches, rewritten
 
 
 @dataclass
@@ -109,6 +109,7 @@ class Hotel:
         return self.rooms.try_acquire()
 
 
+@catches(rewritten(context.session_lease, "IN_ACTOR.get() is not None", "False"))
 @staged
 async def test_a_semaphore_in_an_actor_needs_a_named_lease(on):
     """No session would ever end the permit."""

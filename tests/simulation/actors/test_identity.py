@@ -13,7 +13,7 @@ from quorate.client.actors.descriptions import description_of
 from quorate.client.core.actors import identity
 from quorate.objects.interface import interface_of
 from simulation.actors.stage import staged, staged_in_two_groups
-from support.mutants import catches
+from support.mutants import catches, rewritten
 
 
 @pytest.fixture
@@ -189,6 +189,7 @@ async def test_a_class_without_fields_keeps_its_name_while_it_has_a_worker(on, d
 
 
 @pytest.mark.parametrize("fields", ["cents", "cents level"])
+@catches(rewritten(identity.moved_from, "served and not is_known", "False"))
 @staged
 async def test_a_class_from_a_new_module_must_declare_its_name(on, define, fields):
     """Even an exact copy, after the last worker has stopped. The first module stays admitted."""

@@ -7,8 +7,10 @@ import pytest
 
 import quorate
 from process.actors.stage import stage
+from quorate.client.actors.host import DriverHost
 from quorate.client.core.jobs.cluster_date import ClusterDate
 from simulation.actors.stage import staged, staged_in_two_groups
+from support.mutants import catches, rewritten
 
 DAY_MS = 86_400_000
 
@@ -72,6 +74,7 @@ def test_a_slow_or_older_reading_condemns_no_right_clock():
 
 
 @pytest.mark.parametrize("ahead_ms", [30_000, -30_000, DAY_MS])
+@catches(rewritten(DriverHost.post, "if message.delay_ms:", "if False:"))
 @staged
 async def test_a_delay_does_not_depend_on_the_clock_of_its_sender(on, ahead_ms):
     """It counts from the cluster's date."""

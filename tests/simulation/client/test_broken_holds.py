@@ -6,6 +6,8 @@ from contextlib import suppress
 import pytest
 
 import quorate
+from quorate.tree import lock_queue
+from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
 
 
@@ -105,6 +107,11 @@ async def test_other_ephemeral_znodes_are_deleted_at_once(ann, bob, name):
     assert await bob.children("/l") == []
 
 
+def hides_shared_holders_from_kazoo(patches):
+    patches.put(lock_queue, "FOR_KAZOO", "")
+
+
+@catches(hides_shared_holders_from_kazoo)
 @in_virtual_time()
 async def test_shared_holders_have_the_ending_that_kazoo_waits_for(ann, bob):
     """They still share, and still exclude an exclusive contender."""

@@ -6,9 +6,10 @@ from dataclasses import dataclass, field
 import pytest
 
 import quorate
+from quorate.cli.importing import roles
 from quorate.objects.classes import register
 from simulation.client.test_import_backup import backup, bring, contents
-from support.mutants import catches
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time
 
 RECORD = "/app/bill/__job__"
@@ -39,6 +40,10 @@ class Printer:
         return len(self.jobs)
 
 
+@catches(
+    rewritten(roles.roles_of, "parent in led or job_record.decode(data)", "True"),
+    rewritten(roles.roles_of, " and inner[path][1] in kinds", ""),
+)
 @in_virtual_time(objects=(register(Printer),))
 async def test_what_only_looks_like_a_record_is_data(cluster, client):
     """It comes back after a delete or an overwrite, as does a class with a queue's fields."""

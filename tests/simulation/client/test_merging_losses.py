@@ -9,8 +9,9 @@ import pytest
 import quorate
 from process.behaviour.test_merging import PATH, Usage, overwrite
 from quorate import merging
+from quorate.client.recipes.merging import _replicas_in
 from quorate.tree.merging import exchanges
-from support.mutants import catches
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time, until
 
 
@@ -220,6 +221,7 @@ async def test_a_dropped_field_lets_both_releases_share_a_value(client, order):
     assert (await meter.seal()).errors.so_far() == 2
 
 
+@catches(rewritten(_replicas_in, "rows.CHECKED not in stored", "False"), error=quorate.QuorateError)
 @in_virtual_time(replica={"level_offered": 3})
 async def test_a_seal_from_an_earlier_level_stays_final(cluster, ann, bob):
     """Its rows prove no loss, since a replica could not leave a sealed value there."""

@@ -7,6 +7,8 @@ import pytest
 
 import quorate
 from process.behaviour.test_merging import PATH, Usage
+from quorate.client.client import Client
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time
 
 
@@ -65,6 +67,7 @@ async def test_a_later_block_does_not_hide_lost_updates(cluster, is_same):
         assert usage.take_unsaved().total.so_far() in (100, 101)
 
 
+@catches(rewritten(Client.close, "raise loss", "pass"))
 @in_virtual_time()
 async def test_a_shared_replica_begins_again_after_a_close_that_reports_a_loss(cluster):
     """The loss is still reported afterwards."""

@@ -4,9 +4,12 @@ import asyncio
 
 import pytest
 
+from quorate.client.core.groups.pins import Pins
 from quorate.client.guards import EnteredBlock
+from quorate.client.recipes import guarded
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time, until
 
 
@@ -22,6 +25,7 @@ def delay_writes(client, wire_path, seconds):
     asyncio.get_running_loop().call_later(seconds, heal)
 
 
+@catches(rewritten(Pins._keep, "pin.writes or pin.blocked", "pin.writes"))
 @in_virtual_time(groups=2, objects=(register(Queue),))
 async def test_a_blocked_command_is_withdrawn_before_the_next_holder_enters(ann, bob):
     """Its block is cancelled, and the withdrawal is slow."""
@@ -43,6 +47,7 @@ async def test_a_blocked_command_is_withdrawn_before_the_next_holder_enters(ann,
 
 
 @pytest.mark.long
+@catches(rewritten(Pins._end, "yield Pause(RETRY_MS)", "return"))
 @in_virtual_time(groups=2, apart_ms=40, limit_seconds=900)
 async def test_many_pins_end_after_an_outage_of_the_locks_group(cluster, ann, bob):
     """They are more than the other group remembers as given up."""
@@ -80,6 +85,7 @@ async def test_another_clients_calls_in_a_block_keep_their_order_and_results(ann
         await bob.delete("/d", recursive=True)
 
 
+@catches(rewritten(guarded.wait_for_turn, "if guard is None or", "if True or"))
 @in_virtual_time(groups=2, objects=(register(Queue),))
 async def test_the_commands_of_a_client_at_other_addresses_keep_their_order(ann, bob, monkeypatch):
     """It may be on another cluster, so they are not refused."""

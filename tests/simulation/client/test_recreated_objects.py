@@ -5,15 +5,17 @@ from dataclasses import dataclass
 
 import pytest
 
-from quorate.objects import command
+from quorate.objects import command, shipped_leases
 from quorate.objects.classes import register
 from quorate.objects.shipped import Conflict, KeyValue, LeaseLost, Queue
 from support import heirs
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time
 
 OBJECTS = (register(Queue), register(KeyValue))
 
 
+@catches(rewritten(shipped_leases.above_deleted, "above_floor(new, 1, zxid, call)", "new"))
 @in_virtual_time(objects=OBJECTS)
 async def test_a_late_ack_removes_no_job_of_the_new_queue(ann, bob):
     """Both jobs are the first of their queue, in their first attempt."""
@@ -28,6 +30,7 @@ async def test_a_late_ack_removes_no_job_of_the_new_queue(ann, bob):
         await slow.ack(job.receipt)
 
 
+@catches(rewritten(shipped_leases.above_deleted, "above_floor(new, 1, zxid, call)", "new"))
 @in_virtual_time(objects=OBJECTS)
 async def test_an_old_revision_matches_no_key_of_the_new_map(client):
     """Both writes are the first of their map."""

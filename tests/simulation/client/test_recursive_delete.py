@@ -9,7 +9,7 @@ import quorate
 from quorate.client.recipes.subtree import Subtree
 from quorate.objects.classes import register
 from quorate.objects.shipped import Queue, Semaphore
-from support.mutants import catches
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time
 
 OBJECTS = tuple(map(register, (Queue, Semaphore)))
@@ -128,6 +128,10 @@ async def test_a_forced_delete_outlasts_the_session_of_a_silent_holder(cluster, 
 
 
 @pytest.mark.long
+@catches(
+    rewritten(Subtree.clear, "self._first or set(in_use)", 'self._first or {"", *in_use}'),
+    error=quorate.NotEmpty,
+)
 @in_virtual_time()
 async def test_a_forced_delete_waits_for_a_holder_that_comes_after_its_first_look(
     cluster, bob, monkeypatch

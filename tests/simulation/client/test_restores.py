@@ -11,6 +11,7 @@ import pytest
 
 import quorate
 from quorate.client import LockBusy, TimedOut
+from quorate.client.core.recipes.parties import PartyCore
 from quorate.errors import Overloaded
 from quorate.lab.simulation.model.sockets import BufferedConnection, Route
 from quorate.node.admin.explanations import warnings
@@ -42,7 +43,7 @@ from quorate.tree.access.acl import OPEN_ACL
 from quorate.tree.cuts import cuts
 from quorate.tree.objects import calls as object_calls
 from quorate.tree.objects import znodes
-from support.mutants import catches
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time, until
 
 WAIT_SECONDS = 10
@@ -509,3 +510,17 @@ def test_a_snapshot_from_before_a_restore_reads_nothing_of_the_new_cluster(mark,
         assert "restored" in str(found)
 
     story()
+
+
+@catches(rewritten(PartyCore._delete_uncounted, "break", "return True"))
+@restored()
+async def test_a_party_that_withdraws_after_a_restore_may_have_been_counted(cluster, ann, bob):
+    """Its delete succeeds in a new session, since the backup is from before the count."""
+    waiting = asyncio.create_task(ann.barrier("/b", parties=2).wait(timeout_ms=8_000))
+    await back_up(cluster)
+    with cluster.cut(ann):
+        await bob.barrier("/b", parties=2).wait()
+        await restore(cluster)
+        await asyncio.sleep(8)  # it gives up, and its delete waits for a connection
+    (outcome,) = await asyncio.gather(waiting, return_exceptions=True)
+    assert isinstance(outcome, quorate.OutcomeUnknown)

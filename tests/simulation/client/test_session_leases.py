@@ -9,7 +9,7 @@ import pytest
 import quorate
 from quorate.client import NotEmpty, Refused
 from quorate.client.core.recipes import calls as client_calls
-from quorate.objects import blocking
+from quorate.objects import blocking, context
 from quorate.objects.classes import register
 from quorate.objects.runner import core as runner
 from quorate.objects.shipped import LeaseLost, PriorityLock, Queue, Semaphore
@@ -17,7 +17,7 @@ from quorate.service.objects.class_switches import ClassSwitches
 from quorate.tree.objects import audits, calls, holders, parked_calls, session_leases
 from quorate.tree.state import check_state
 from support.heirs import Desk, Door, Garage, Hotel, Pool
-from support.mutants import catches
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time
 
 CLASSES = (Semaphore, Pool, Garage, PriorityLock, Desk, Queue, blocking.Lock, Door, Hotel)
@@ -198,6 +198,7 @@ async def test_a_repair_keeps_the_leases_when_it_drops_the_calls(cluster, client
     assert holders.lease_path(b"/s", permit) in audits.copy_of(cluster.tree().state, b"/s")
 
 
+@catches(rewritten(context.session_lease, "(called is not it)", "False"))
 @in_virtual_time(objects=OBJECTS)
 async def test_a_semaphore_in_a_field_asks_for_a_lease(client):
     """No session would ever end its permit."""

@@ -8,6 +8,10 @@ import pydantic
 import pytest
 
 import quorate
+from quorate.client import typed_json
+from quorate.client.decoding import Decoding, Reading
+from quorate.client.typed_json import TypedJson
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time
 
 
@@ -28,6 +32,7 @@ class Plans:
     by_name: dict[str, Plan] = field(default_factory=dict)
 
 
+@catches(rewritten(Reading.served, "self.error is not None", "False"))
 @in_virtual_time()
 async def test_invalid_data_raises_without_an_earlier_valid_value(client):
     """Having served the default for a missing znode changes nothing."""
@@ -58,6 +63,7 @@ async def test_an_outage_does_not_turn_invalid_data_into_the_default(cluster, cl
             await asyncio.sleep(10)
 
 
+@catches(rewritten(Decoding.after, "reading.error", "None"))
 @in_virtual_time()
 async def test_the_error_shows_while_the_last_valid_value_is_served(client):
     """It goes when the same valid data comes back."""
@@ -91,6 +97,7 @@ async def test_a_value_that_readers_would_not_get_is_not_written(client, kind, v
     assert not await client.exists("/a")
 
 
+@catches(rewritten(Decoding.changed, "deepcopy(self.missing.value)", "self.missing.value"))
 @in_virtual_time()
 async def test_concurrent_updates_all_count(ann, bob):
     """The first begins from a copy of the default, which the function may modify."""
@@ -111,6 +118,7 @@ async def test_concurrent_updates_all_count(ann, bob):
 
 
 @pytest.mark.parametrize("data", [b"{", b'{"banned": [], "tries": 1, "added_later": 2}'])
+@catches(rewritten(Decoding.changed, "json.decode(data, is_whole=True)", "self.missing.value"))
 @in_virtual_time()
 async def test_an_update_does_not_write_over_data_that_it_cannot_read(client, data):
     """A newer release's field would go back to its default."""
@@ -120,6 +128,7 @@ async def test_an_update_does_not_write_over_data_that_it_cannot_read(client, da
     assert (await client.get("/a")).data == data
 
 
+@catches(rewritten(typed_json._validate, "strict=True", "strict=False"))
 @in_virtual_time()
 async def test_a_pydantic_model_is_validated_strictly(client):
     """Its constraints and aliases apply, and no text becomes a number."""
@@ -144,6 +153,11 @@ class Derived(pydantic.BaseModel):
         return self
 
 
+@catches(
+    rewritten(
+        typed_json._may_rename_keys, 'any(it.info.mode != "after" for it in validators)', "True"
+    )
+)
 @in_virtual_time()
 async def test_a_field_that_a_validator_fills_in_hides_no_misspelt_key(client):
     """The model has set as many fields as the data has keys."""
@@ -171,3 +185,10 @@ async def test_a_model_with_an_early_validator_reads_its_own_json(client):
     await client.create("/bad", b'{"day": "2030-01-01", "tags": [], "count": "4"}')
     with pytest.raises(quorate.UnfitData):
         await client.follow("/bad", Dated).get()
+
+
+@catches(rewritten(TypedJson.encode, "self.decode(data)", "value"))
+def test_a_writer_decodes_its_own_data():
+    """The encoder alone takes a value of any type."""
+    with pytest.raises(ValueError, match="tries"):
+        TypedJson(Access).encode(Access(tries="3"))

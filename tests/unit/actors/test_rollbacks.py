@@ -6,9 +6,9 @@ import pytest
 
 from quorate.actors.aliases import Aliases
 from quorate.actors.live_object import LiveObject
-from quorate.objects.values import conversion, unknown_fields
+from quorate.objects.values import conversion, layout, unknown_fields
 from support.edited_values import Deployments, assert_refused, edited, project
-from support.mutants import must_fail
+from support.mutants import catches, must_fail, rewritten
 
 pytestmark = pytest.mark.sampled
 
@@ -115,6 +115,7 @@ def test_old_code_keeps_an_added_field_of_a_nested_class(tmp_path: Path, kind: s
 
 
 @pytest.mark.parametrize("place", ["box", "box.it[1]"])
+@catches(rewritten(unknown_fields._LinkingReader._value, "number in self.links", "False"))
 def test_a_kept_field_still_shares_its_value(tmp_path: Path, place: str) -> None:
     """It follows what old code does to the value, also through a second old text."""
     site, old = Deployments(tmp_path), project("list[Line]", LINES["dataclass"])
@@ -188,3 +189,11 @@ def test_a_field_may_have_the_name_of_pydantics_configuration(tmp_path: Path) ->
     with Deployments(tmp_path).running(project("Line", line)) as code:
         state = code.write("actor", code.value("Line(1)"))
         assert code.read("actor", state).n == 1
+
+
+def test_the_refusal_of_a_frozen_class_is_needed(tmp_path: Path) -> None:
+    """Old code would change it by a copy, which lacks the kept field."""
+    edit = ("@dataclass\nclass Line", "@dataclass(frozen=True)\nclass Line")
+    test = test_a_nested_field_that_cannot_be_kept_is_refused
+    mutant = rewritten(layout._is_frozen, '"frozen", False)', '"", False)')
+    must_fail(mutant, lambda: test(tmp_path, edit, "Line.m would be lost"))

@@ -17,6 +17,7 @@ from quorate.client.sync.link import SocketLink
 from quorate.transports.closing import reset_at_close, was_closed_in_order
 from support.certificates import client_context
 from support.harness import PATIENCE
+from support.mutants import must_fail, rewritten
 from support.ports import HOST
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="relies on Linux's loopback")
@@ -129,3 +130,16 @@ def test_only_an_abort_closes_a_blocking_link_in_order(listener, end):
         link.lose(None) if end == "eof" else getattr(link, end)()
         link._dialling._steps.close()
         assert ends_with_a_reset(node) is (end != "abort")
+
+
+def test_the_end_of_a_stream_alone_does_not_show_an_orderly_close(listener):
+    """That would start the hang-up timer of a holder that lives."""
+    test = test_a_node_tells_an_orderly_close_from_a_reset
+    mutant = rewritten(was_closed_in_order, "sock.getpeername()", "pass")
+    must_fail(mutant, lambda: test(listener, is_reset=True, sends=True))
+
+
+def test_a_link_that_leaves_a_node_needs_its_reset(listener):
+    """Otherwise the node would take the client for dead."""
+    mutant = rewritten(reset_at_close, "sock is not None", "False")
+    must_fail(mutant, lambda: test_only_an_abort_closes_a_blocking_link_in_order(listener, "reset"))

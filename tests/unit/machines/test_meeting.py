@@ -11,7 +11,7 @@ from quorate.machines import meeting
 from quorate.machines.meeting import Card, Founding, check_options
 from quorate.machines.records import Machine, Plan, Stage, decode, encode
 from quorate.node.machines import meeting as greeting
-from support.mutants import catches
+from support.mutants import catches, rewritten
 
 FOUNDING = Founding({name: f"{name}:2181" for name in "abc"}, [1, 2], 3)
 
@@ -91,7 +91,10 @@ def trusts_the_sessions_of_founders(patches):
     patches.put(greeting, "keeps_greeting_founders", lambda *_: False)
 
 
-@catches(trusts_the_sessions_of_founders)
+@catches(
+    trusts_the_sessions_of_founders,
+    rewritten(greeting.Meeting.greet, "each.name in plan.founders", "False"),
+)
 def test_a_joined_host_of_the_root_greets_founders_that_count_as_up():
     """A wiped founder would otherwise found a new namespace before its old session ends.
 

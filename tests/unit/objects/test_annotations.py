@@ -15,7 +15,9 @@ from quorate import merging
 from quorate.actors.classes import ActorClass
 from quorate.merging.lattices import shape_of
 from quorate.objects.classes import register
+from quorate.objects.values import annotations
 from support.annotation_catalogue import EXACT, HEAD, REFUSED, Row
+from support.mutants import must_fail, rewritten
 from support.projects import imported
 
 pytestmark = pytest.mark.sampled
@@ -144,3 +146,10 @@ def test_a_result_keeps_the_keys_of_a_derived_typed_dict(tmp_path: Path) -> None
     """Such a dict fits the annotation of its base."""
     with program(tmp_path, Row("It", "class It(TypedDict):\n    a: int", ())):
         assert as_result(sys.modules["app"], register)({"a": 1, "b": 2}) == {"a": 1, "b": 2}
+
+
+def test_the_refusal_of_annotations_is_needed(tmp_path: Path) -> None:
+    """No other check finds this subclass, which would come back as its base."""
+    test = test_another_annotation_is_refused_at_registration
+    mutant = rewritten(annotations.refusals, "if why", "if False")
+    must_fail(mutant, lambda: test(tmp_path, "subclass of UUID"), "DID NOT RAISE")

@@ -10,8 +10,10 @@ from typing import Any
 import pytest
 
 from quorate.objects.values import Layout, Unfit, writer
+from quorate.objects.values.conversion import Converter
 from quorate.objects.values.lineage import FIELD_INFO_BYTES_MAX, SHAPES_MAX, Lineage
 from quorate.objects.values.records import Record
+from support.mutants import catches, rewritten
 from support.value_layouts import Load, box, load
 
 __all__ = ["load"]
@@ -97,6 +99,7 @@ def test_instances_with_and_without_a_sparse_field_are_saved_by_column(
         layout.save(it, 1 << 20)
 
 
+@catches(rewritten(Converter._view, "record is not None", "False"), error=AttributeError)
 def test_an_upgrade_reads_a_sparse_field_that_the_state_lacks(load: Load) -> None:
     """It must pass every field on, in the object and in a part that no longer fits its class."""
     mark = "mark: int = field(default=3, metadata={'quorate.sparse': True})"
@@ -109,6 +112,7 @@ def test_an_upgrade_reads_a_sparse_field_that_the_state_lacks(load: Load) -> Non
     assert it == load.module.Box({"a": [load.module.Account("ann", 2.5, 3)]}, 3)
 
 
+@catches(rewritten(Record.sparse.func, ".difference(self.slots)", ""), error=Unfit)
 def test_a_sparse_field_in_a_slot_gets_its_default(load: Load) -> None:
     """A user's subclass of a shipped class may have slots."""
     stored = bank(load, 5)

@@ -14,6 +14,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import HOLD_MS, TOLERANCE_MS
 from quorate.replication.log_state import LEVEL_MIN, LogState
 from quorate.replication.timekeeper import ASK_EVERY_MS, Timekeeper, is_for_timekeeper
+from support.mutants import catches, rewritten
 
 DAY_MS = 86_400_000
 STEP_MS = 20
@@ -223,8 +224,18 @@ def test_while_a_majority_is_right_the_date_is(seed):
 def test_the_lowest_level_needs_no_answer():
     """Members that are down cannot hold a new cluster below it."""
     nodes = started(3, levels={1: LEVEL_MIN, 2: None, 3: None})
+    nodes.state.level = 0
     nodes.pass_ms(STEP_MS)
     assert nodes.state.level == LEVEL_MIN
+
+
+@catches(rewritten(Timekeeper.note, "LEVEL_MIN if state.time_ms else", "LEVEL_MIN if True else"))
+def test_a_new_cluster_begins_at_its_leaders_level():
+    """Its first write has every rule, although no other member has answered."""
+    nodes = started(3, levels={1: NEXT, 2: None, 3: None})
+    nodes.state.level = 0
+    nodes.pass_ms(STEP_MS)
+    assert nodes.state.level == NEXT
 
 
 def test_one_members_setting_holds_a_higher_level_back():
