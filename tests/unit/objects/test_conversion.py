@@ -100,12 +100,13 @@ def test_instances_with_and_without_a_sparse_field_are_saved_by_column(
 
 
 @catches(rewritten(Converter._view, "record is not None", "False"), error=AttributeError)
-def test_an_upgrade_reads_a_sparse_field_that_the_state_lacks(load: Load) -> None:
+@pytest.mark.parametrize("decorator", ["@dataclass", "@dataclass(slots=True)"])
+def test_an_upgrade_reads_a_sparse_field_that_the_state_lacks(load: Load, decorator: str) -> None:
     """It must pass every field on, in the object and in a part that no longer fits its class."""
     mark = "mark: int = field(default=3, metadata={'quorate.sparse': True})"
     stored = bank(load, 250)
     stored.switch(load(f"{ACCOUNT}    {mark}\n{BANK}    {mark}\n"))
-    account = ACCOUNT.replace("cents: int", "euros: float")
+    account = ACCOUNT.replace("cents: int", "euros: float").replace("@dataclass", decorator)
     made = "{'a': [Account(a.owner, a.cents / 100, a.mark) for a in old.accounts['a']]}, old.mark"
     upgrade = f"    @classmethod\n    def upgrade(cls, old):\n        return cls({made})\n"
     it = stored.switch(load(f"{account}    {mark}\n{BANK}    {mark}\n{upgrade}"))

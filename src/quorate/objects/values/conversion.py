@@ -403,7 +403,8 @@ class Converter:
     ) -> View:
         view = self._converted[id(value)] = View(kind, name)
         if record is not None:  # an upgrade reads these too, although a state may lack them
-            state = state | {k: record.defaults[k]() for k in sorted(record.sparse - state.keys())}
+            lacking = sorted(record.marked_sparse - state.keys())
+            state = state | {name: record.defaults[name]() for name in lacking}
         vars(view).update({k: self._convert(it, ANY, ABSENT, Change.NO) for k, it in state.items()})
         return view
 

@@ -118,11 +118,15 @@ class Record:
         )
 
     @cached_property
+    def marked_sparse(self) -> frozenset[str]:
+        """The fields that a shipped class has gained, which an older stored instance lacks."""
+        fields = dataclasses.fields(self.cls) if dataclasses.is_dataclass(self.cls) else ()
+        return frozenset(it.name for it in fields if "quorate.sparse" in it.metadata)
+
+    @cached_property
     def sparse(self) -> frozenset[str]:
         """The fields that a stored instance may leave to its class, so that no upgrade edits it."""
-        fields = dataclasses.fields(self.cls) if dataclasses.is_dataclass(self.cls) else ()
-        marked = frozenset(it.name for it in fields if "quorate.sparse" in it.metadata)
-        return marked.difference(self.slots)  # a slot hides the default of its class
+        return self.marked_sparse.difference(self.slots)  # a slot hides the default of its class
 
     @cached_property
     def methods(self) -> list[Any]:
