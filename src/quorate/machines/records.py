@@ -109,7 +109,7 @@ class Plan:
         waits: what the coordinator cannot do now, in words.
         backup: tells the file that the first groups were restored from; empty if they began empty.
         written_off: groups that have left, and may not have handed over their data.
-        founders: their names; empty if the release that made the plan did not record them.
+        founders: their names; empty once 0.3.0 has written the plan: any machine may be one.
     """
 
     origin: str

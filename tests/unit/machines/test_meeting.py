@@ -93,12 +93,13 @@ def trusts_the_sessions_of_founders(patches):
 
 @catches(
     trusts_the_sessions_of_founders,
-    rewritten(greeting.Meeting.greet, "each.name in plan.founders", "False"),
+    rewritten(greeting.Meeting.greet, "each.name in founders", "False"),
+    rewritten(greeting.Meeting.greet, "in plan.machines.values()", "in ()"),
 )
 def test_a_joined_host_of_the_root_greets_founders_that_count_as_up():
     """A wiped founder would otherwise found a new namespace before its old session ends.
 
-    The host may have joined through a machine that is no founder.
+    The host may have joined through a machine that is no founder. A plan of 0.3.0 names none.
     """
 
     async def greeted_by(name):
@@ -118,3 +119,5 @@ def test_a_joined_host_of_the_root_greets_founders_that_count_as_up():
     plan = founded()
     plan.groups[1].wanted[4] = "d1"
     assert [asyncio.run(greeted_by(name)) for name in "bde"] == [[], [*"abce"], []]
+    plan.founders.clear()
+    assert {*asyncio.run(greeted_by("d"))} >= {*"abc"}

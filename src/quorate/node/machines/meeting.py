@@ -88,10 +88,11 @@ class Meeting:
                 calls = {at: call for at, call in calls.items() if not call.done()}
                 own = self._agent.machine
                 keeps_on = keeps_greeting_founders(plan, own, self._settings.founding)
+                founders = plan.founders or {each.name for each in plan.machines.values()}
                 away = [
                     each
                     for at, each in plan.machines.items()
-                    if not is_up(at) or (keeps_on and each.name in plan.founders)
+                    if not is_up(at) or (keeps_on and each.name in founders)
                 ]
                 named = self._named if keeps_on or not is_up(own.id) else []
                 for at in {*named, *(Address(each.host, each.port) for each in away)} - {*calls}:
