@@ -153,16 +153,10 @@ def upgrade(
 
 
 def wait_caught_up(cluster: Cluster, node: Node) -> None:
-    """Below level 3 an upgraded node follows the log, but need not serve.
-
-    It may have to replay all bursts so far, so only a standstill is a failure.
-    """
-    applied = node.wait_status(bool, "runs")["applied_index"]
+    """Below level 3 an upgraded node follows the log, but need not serve."""
+    node.wait_status(bool, "runs")
     index = cluster.leader().wait_status(bool, "answers")["commit_index"]
-    while applied < index:
-        goal = min(index, applied + 100)
-        page = node.wait_status(lambda page, goal=goal: page["applied_index"] >= goal, "catches up")
-        applied = page["applied_index"]
+    node.wait_status(lambda page: page["applied_index"] >= index, "has caught up")
 
 
 async def take_over(old: OldProgram, club: ModuleType, servers: str, *, is_confined: bool) -> None:
