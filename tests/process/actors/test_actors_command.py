@@ -215,6 +215,8 @@ async def test_foreign_and_garbled_znodes_break_no_listing(quorate_actors, quora
         with pytest.raises(UsageError, match="may have made it again"):
             await run("retry", call := f"Till-{ANN.partition}-f9")
         assert await run("retry", "--all", "--json") == {"retried": [], "calls": [call]}
+        await run("drop", call)
+        await client.create(ANN.path("failed") + "-0000000009", unkeyed)
         with Patches() as patches:  # the mutant, which makes that call a second time
             patches.put(records, "is_plain_call", lambda _: False)
             assert await run("retry", "--all", "--json") == {"retried": [call]}
