@@ -13,9 +13,10 @@ from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time
 
 OBJECTS = (register(Queue), register(KeyValue))
+COUNTS_FROM_ONE = rewritten(shipped_leases.above_deleted, "above_floor(new, 1, zxid, call)", "new")
 
 
-@catches(rewritten(shipped_leases.above_deleted, "above_floor(new, 1, zxid, call)", "new"))
+@catches(COUNTS_FROM_ONE)
 @in_virtual_time(objects=OBJECTS)
 async def test_a_late_ack_removes_no_job_of_the_new_queue(ann, bob):
     """Both jobs are the first of their queue, in their first attempt."""
@@ -30,7 +31,7 @@ async def test_a_late_ack_removes_no_job_of_the_new_queue(ann, bob):
         await slow.ack(job.receipt)
 
 
-@catches(rewritten(shipped_leases.above_deleted, "above_floor(new, 1, zxid, call)", "new"))
+@catches(COUNTS_FROM_ONE)
 @in_virtual_time(objects=OBJECTS)
 async def test_an_old_revision_matches_no_key_of_the_new_map(client):
     """Both writes are the first of their map."""
