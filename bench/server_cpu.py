@@ -27,7 +27,7 @@ def measure(trio: Trio, connections: int, window: int, rounds: int) -> float:
     begin = time.process_time()
     for _ in range(rounds):
         for server, number in clients:
-            server.client_received(number, chunk)
+            server.client_received(number, chunk, trio.now_ms)
         trio.settle()
     return (time.process_time() - begin) / (rounds * connections * window) * 1e6
 

@@ -47,7 +47,7 @@ class Capped(Trio):
         frames = [part.frame(xid) for xid, part in enumerate(parts, 1)]
         self.output, self.closed, replies = b"", [], []
         for chunk in [b"".join(frames)] if is_one_chunk else frames:
-            server.client_received(connection, chunk)
+            server.client_received(connection, chunk, self.now_ms)
         while len(replies) < len(parts) and not self.closed:
             self.pass_ms(20)
             while self.output:
@@ -67,7 +67,9 @@ class Capped(Trio):
         server, connection = self.clients[node] = self.servers[node], self.connections
         server.client_opened(connection, "127.0.0.1")
         self.output = b""
-        server.client_received(connection, hello + b"".join(part.frame(1) for part in parts))
+        server.client_received(
+            connection, hello + b"".join(part.frame(1) for part in parts), self.now_ms
+        )
         self.pass_ms(100)
         frames = []
         while self.output:

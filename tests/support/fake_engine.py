@@ -32,6 +32,9 @@ class FakeEngine:
     def is_established(self):
         return True
 
+    def leased_index(self, _now_ms):
+        return 0
+
     def is_held_back(self):
         return False
 

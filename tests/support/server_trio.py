@@ -47,13 +47,14 @@ class Trio:
             for node in (1, 2, 3)
         }
         self.watch = watch
-        self.connections = 0
+        self.connections = self.now_ms = 0
         now_ms = 0
         while not all(it.replica.log_state.level for it in self.servers.values()):
             now_ms += 10 if now_ms % 3 else 7
             for node, server in self.servers.items():
                 if node == 1 or now_ms > 2_000:
                     server.tick(now_ms, WALL_MS + now_ms)
+            self.now_ms = now_ms
             self.settle()
 
     def leader(self) -> int:
@@ -99,7 +100,7 @@ class Trio:
             server = servers[number % len(servers)]
             self.connections += 1
             server.client_opened(self.connections, "127.0.0.1")
-            server.client_received(self.connections, handshake)
+            server.client_received(self.connections, handshake, self.now_ms)
             clients.append((server, self.connections))
         self.settle()
         return clients
@@ -107,5 +108,5 @@ class Trio:
     def ask(self, client: tuple[CoordinationServer, int], part: Part) -> None:
         """Send one request and let it be done."""
         server, connection = client
-        server.client_received(connection, part.frame(1))
+        server.client_received(connection, part.frame(1), self.now_ms)
         self.settle()

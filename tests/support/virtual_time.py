@@ -20,6 +20,7 @@ from functools import partial, wraps
 
 import quorate
 from quorate.client.client import Client
+from quorate.consensus.settings import EngineSettings
 from quorate.lab.simulation.checks.checkers import Checkers
 from quorate.lab.simulation.model.client_process import ClientProcess, VirtualEngine
 from quorate.lab.simulation.model.cluster import VirtualCluster
@@ -143,11 +144,15 @@ class SimulatedCluster:
         return group
 
     def _build(self, node, *storage):
-        service = dict(self._service)
+        service = {"fresh_reads": True} | self._service
         if len(self.groups) > 1:
             servers = tuple(map(self.hosts, self.groups))
             service |= {"group": node.group, "group_servers": servers, "groups_secret": SECRET}
-        settings = ServerSettings(replica=self._replica, service=ServiceSettings(**service))
+        settings = ServerSettings(
+            engine=EngineSettings(lease_reads=service["fresh_reads"]),
+            replica=self._replica,
+            service=ServiceSettings(**service),
+        )
         members = self.groups[node.group].first_configuration(node)
         return build_server(
             node, *storage, configuration=members, settings=settings, checkers=node.checkers

@@ -3,6 +3,7 @@
 import ssl
 from collections.abc import Iterable
 from functools import partial
+from typing import Literal
 
 from quorate.client.client import Client
 from quorate.client.config.address import Duration
@@ -21,6 +22,7 @@ def connect(
     tls: ssl.SSLContext | bool | None = None,
     exactly_once: bool | None = None,
     hangup_timeout_ms: Duration | None = None,
+    reads: Literal["linearizable", "local"] = "linearizable",
 ) -> Client:
     """Create a client. It connects when opened: ``async with quorate.connect(...) as client``.
 
@@ -46,6 +48,7 @@ def connect(
             ``session_timeout_ms``. By default 0 until the client first uses a lock, semaphore,
             election, barrier, membership, cache, job or merging value, or waits in a call of an
             object, and 500 from then on. ZooKeeper does not support it.
+        reads: ``"local"`` lets the node answer from its own copy at once, so reads may be stale.
 
     Raises:
         UsageError: an argument or a variable is invalid.
@@ -59,5 +62,6 @@ def connect(
         tls=tls,
         exactly_once=exactly_once,
         hangup_timeout_ms=hangup_timeout_ms,
+        reads=reads,
     )
     return Client(engine, root)

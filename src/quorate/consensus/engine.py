@@ -81,13 +81,21 @@ class Tick(NamedTuple):
     now_ms: int
 
 
-class Clock(NamedTuple):
+@dataclass(slots=True, init=False)
+class Clock:
     """A monotonic clock reading, taken *after* all previously stepped events arrived.
 
     It validates leases and runs no timers. Without it, the engine serves no lease reads.
     """
 
     now_ms: int
+
+    def __init__(self, now_ms: int) -> None:
+        self.now_ms = now_ms
+
+
+class AllowLeases(NamedTuple):
+    """Every member knows the messages of read leases, so this node may ask for one."""
 
 
 @dataclass(slots=True, init=False)
@@ -267,6 +275,7 @@ class LogRead(NamedTuple):
 Event: TypeAlias = (
     Tick
     | Clock
+    | AllowLeases
     | Received
     | Propose
     | Persisted
@@ -464,6 +473,14 @@ NO_MEMBERSHIP: Final = MembershipStatistics(0, True, "voter", "", (), "")
 """Reported by an engine that does not support membership changes."""
 
 
+class LeaseStatistics(NamedTuple):
+    """Counts of read leases since the engine's start."""
+
+    obtained: int = 0  # by this node, renewals included
+    refused: int = 0  # by this node as the leader
+    delayed_commits: int = 0  # entries that a quorum had, and that waited a tick for a holder
+
+
 class EngineStatistics(NamedTuple):
     """Engine-neutral numbers for status pages, metrics and tests."""
 
@@ -482,6 +499,7 @@ class EngineStatistics(NamedTuple):
     lease_until_ms: int = 0  # lease expiry on this node's clock; 0: no lease
     membership: MembershipStatistics = NO_MEMBERSHIP
     start_wait_ms: int = 0  # the longest that it still waits after its start, before it takes part
+    leases: LeaseStatistics = LeaseStatistics()
 
 
 class Engine(Protocol):
@@ -501,6 +519,12 @@ class Engine(Protocol):
 
     def is_established(self) -> bool:
         """Whether leadership is established now, after the events since the last ``take``."""
+
+    def leased_index(self, now_ms: int) -> int:
+        """The read barrier of reads that came before this clock reading, if a lease gives one.
+
+        Otherwise 0, and the reads need a ``ReadBarrier``. Changes nothing.
+        """
 
     def is_held_back(self) -> bool:
         """Whether this leader should propose no batch for now, to bound what witnesses keep."""

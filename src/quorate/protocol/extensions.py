@@ -5,9 +5,11 @@ field that it ignores: the password of a handshake for a new session. The node a
 password that has a fixed prefix, which marks every later handshake of that session too.
 
     negotiate   int 0 | string clientHost | int clientPort | string nodeHost | int nodePort
-                | boolean routes | int hangupTimeout
+                | boolean routes | int hangupTimeout | boolean readsLocally
     reply       int hangupTimeout | long requestMax | long replyMax
-                | layout, or on a single cluster int 0 | byte flags (1: it grants locks)
+                | layout, or on a single cluster int 0 | byte flags
+
+The flags: 1, the node grants locks; 2, its reads are linearizable; 4, somebody chose local reads.
 
 Both sides ignore further bytes and flags, so that a later release can add some.
 
@@ -17,6 +19,7 @@ reset, so they must find 0 there, and grant none.
 See docs/reference/sessions.md.
 """
 
+from enum import IntEnum
 from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
 
@@ -81,17 +84,27 @@ SocketAddress: TypeAlias = tuple[str, int]
 _GRANTED: Final = Struct(">iqq")
 
 
+class Reads(IntEnum):
+    """What the reads of a connection see."""
+
+    UNKNOWN = 0  # ZooKeeper and release 0.3.0: only a read after a sync is linearizable
+    FRESH = 2
+    LOCAL = 4  # as the client or the node's operator has asked
+
+
 class Negotiate(NamedTuple):
     """The hang-up timeout that a client asks for, and both ends of its socket as it sees them.
 
     Attributes:
         routes: it can use several groups. A group serves no client of quorate that cannot.
+        reads_locally: it accepts stale reads.
     """
 
     hangup_timeout_ms: int
     client: SocketAddress
     node: SocketAddress
     routes: bool
+    reads_locally: bool = False
 
 
 class Granted(NamedTuple):
@@ -110,6 +123,7 @@ class Granted(NamedTuple):
     reply_bytes_max: int
     layout: Layout | None = None
     grants_locks: bool = False
+    reads: Reads = Reads.UNKNOWN
 
 
 def is_own_session(password: bytes) -> bool:
@@ -118,11 +132,16 @@ def is_own_session(password: bytes) -> bool:
 
 
 def encode_negotiate(
-    hangup_timeout_ms: int, client: SocketAddress, node: SocketAddress, routes: bool = True
+    hangup_timeout_ms: int,
+    client: SocketAddress,
+    node: SocketAddress,
+    routes: bool = True,
+    reads_locally: bool = False,
 ) -> bytes:
     """The body of a ``negotiate`` request."""
     ends = [encode_buffer(host.encode()) + INT.pack(port) for host, port in (client, node)]
-    return INT.pack(0) + b"".join(ends) + bytes([routes]) + INT.pack(hangup_timeout_ms)
+    rest = bytes([routes]) + INT.pack(hangup_timeout_ms) + bytes([reads_locally])
+    return INT.pack(0) + b"".join(ends) + rest
 
 
 def parse_negotiate(frame: bytes, at: int = 0) -> Negotiate:
@@ -136,7 +155,7 @@ def parse_negotiate(frame: bytes, at: int = 0) -> Negotiate:
     routes = reader.at < reader.end and reader.boolean()
     if reader.end - reader.at >= INT.size:
         hangup_ms = reader.int32()
-    return Negotiate(hangup_ms, client, node, routes)
+    return Negotiate(hangup_ms, client, node, routes, reader.at < reader.end and reader.boolean())
 
 
 def _read_address(reader: Reader) -> SocketAddress:
@@ -145,9 +164,9 @@ def _read_address(reader: Reader) -> SocketAddress:
 
 def encode_granted(granted: Granted) -> bytes:
     """The body of the reply."""
-    hangup_timeout_ms, request_bytes_max, reply_bytes_max, layout, grants_locks = granted
+    hangup_timeout_ms, request_bytes_max, reply_bytes_max, layout, grants_locks, reads = granted
     limits = _GRANTED.pack(hangup_timeout_ms, request_bytes_max, reply_bytes_max)
-    flags = b"\1" if grants_locks else b""
+    flags = bytes([int(grants_locks) | reads]) if grants_locks or reads else b""
     if layout is None:
         return limits + (flags and INT.pack(0) + flags)
     return limits + encode_layout(layout) + flags
@@ -165,4 +184,5 @@ def parse_granted(frame: bytes, at: int = 0) -> Granted:
     layout = read_layout(reader) if has_layout else None
     at = reader.at if has_layout else reader.at + INT.size
     flags = frame[at] if at < len(frame) else 0
-    return Granted(hangup_ms, request_bytes, reply_bytes, layout, flags & 1 != 0)
+    reads = Reads.FRESH if flags & Reads.FRESH else Reads(flags & Reads.LOCAL)
+    return Granted(hangup_ms, request_bytes, reply_bytes, layout, flags & 1 != 0, reads)

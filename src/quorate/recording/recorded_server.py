@@ -66,11 +66,11 @@ class RecordedServer(CoordinationServer):
         self._call("client_opened", connection, address, port, local)
         super().client_opened(connection, address, port, local)
 
-    def client_received(self, connection: int, data: bytes) -> None:
+    def client_received(self, connection: int, data: bytes, clock_ms: int) -> None:
         credentials = self._filters.get(connection)
         if credentials is not None:  # else the server ignores the bytes, too
-            self._tape.add(tape.CLIENT, connection, 0, credentials.filter(data))
-        super().client_received(connection, data)
+            self._tape.add(tape.CLIENT, connection, clock_ms, credentials.filter(data))
+        super().client_received(connection, data, clock_ms)
 
     def client_closed(self, connection: int, by_client: bool = False) -> None:
         self._filters.pop(connection, None)

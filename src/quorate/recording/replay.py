@@ -141,9 +141,9 @@ class Player:
 
 def step_of(record: Record) -> Step:
     """Decode the record of an input."""
-    kind, time_us, first, _, data = record
+    kind, time_us, first, second, data = record
     if kind == tape.CLIENT:
-        return Step(time_us, "client_received", (first, data))
+        return Step(time_us, "client_received", (first, data, second))
     if kind in _METHODS:
         method, count = _METHODS[kind]
         return Step(time_us, method, record[2 : 2 + count])

@@ -11,6 +11,9 @@ LEVEL_WITH_GUARDS: Final = 4
 LEVEL_WITH_BROKEN_HOLDS: Final = 4
 """From this level on, a lock stays closed after somebody has deleted its holder's znode."""
 
+LEVEL_WITH_READ_LEASES: Final = 4
+"""From this level on, nodes ask each other for read leases."""
+
 LEVEL_WITH_LOST_REPLICAS: Final = 4
 """From this level on, a merging value records the replicas that ended without closing."""
 

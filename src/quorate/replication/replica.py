@@ -29,6 +29,7 @@ from typing import Final
 from quorate.consensus.configuration import Configuration
 from quorate.consensus.engine import (
     NO_LEADER,
+    AllowLeases,
     Arriving,
     ChangeMembership,
     Clock,
@@ -67,6 +68,7 @@ from quorate.replication.controls import (
 from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.incarnations import era_of, is_closing
+from quorate.replication.levels import LEVEL_WITH_READ_LEASES
 from quorate.replication.log_state import LEVEL_MIN
 from quorate.replication.marks import (
     MARK_EVERY_MS,
@@ -171,7 +173,7 @@ class Replica(Replicated):
         self._stepped_again = False  # the engine got events while its effects were carried out
         self._fatal: str | None = None
         self._is_disk_full = self._is_witness = False  # a witness keeps no state
-        self._is_held_back = False
+        self._is_held_back = self._has_allowed_leases = False
         self._snapshot_not_before_ms = 0  # retry time after a failed snapshot
         self._keep_from = 0
         self._snapshot_index = 0
@@ -210,6 +212,9 @@ class Replica(Replicated):
         self._is_held_back = self.reporter.is_held_back = self.engine.is_held_back()
         if self.timekeeper.tick(now_ms, wall_ms, self.log_state):
             self._keep_time()
+        if not self._has_allowed_leases and self.log_state.level >= LEVEL_WITH_READ_LEASES:
+            self._has_allowed_leases = True
+            self.engine.step(AllowLeases())
         if now_ms >= self._marks.due_ms:
             self._write_marks()
         if now_ms >= self.reporter.due_ms:
@@ -231,6 +236,10 @@ class Replica(Replicated):
         """Pass on a clock reading taken after all earlier events, for entries and leases."""
         self.observed_ms = now_ms
         self.engine.step(Clock(now_ms))
+
+    def is_current(self, now_ms: int) -> bool:
+        """Whether a lease shows that all is applied that was committed at this clock reading."""
+        return 0 < self.engine.leased_index(now_ms) <= self.applied_index
 
     def submit(self, payload: bytes) -> int:
         """Submit a batch; return the number under which ``Turn.results`` will report it."""

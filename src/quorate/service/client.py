@@ -10,10 +10,11 @@ Otherwise requests wait in two queues:
                effect show in earlier reads), writes that ``DataCap`` has not decided on, and all
                later requests
 
-A linearizable read (``is_fresh``) waits in ``pending`` for a read barrier requested after it
-arrived. Unlike a sync it does not block the client's later writes. If such a write is applied
-first, the read is answered just before it. That is a valid read barrier too: the leader ordered the
-write after everything that was committed when the read arrived.
+A linearizable read (``is_fresh``) or a sync needs no read barrier if a lease shows that the tree is
+current, or if it came in one chunk with a write ahead of it: the leader orders that write after all
+that was committed by then. Otherwise it waits in ``pending`` for a barrier requested after it
+arrived. Unlike a sync, the read does not block the client's later writes. If such a write is
+applied first, the read is answered just before it, for the same reason.
 
 A write is admitted only while ``pending`` holds fewer than ``READS_AHEAD_MAX`` reads. They are
 answered before it is applied, even if the output buffer is full, so this limit bounds that buffer.
@@ -29,8 +30,8 @@ The tree and batches are behind ``RequestHandler``.
 Invariants:
     * the head of ``pending`` waits for something, unless ``full`` or the budget holds a read there
     * a sync whose read barrier is outstanding has no write behind it in ``pending``
-    * a linearizable read is answered at a read barrier requested after it arrived, or just before a
-      write that was submitted after it
+    * a linearizable read is answered at a read barrier obtained after it arrived, or next to a
+      write that was submitted after it arrived
     * ``outstanding_bytes`` is 0 exactly if both queues are empty
     * ``held`` is empty, or its head was refused admission
 """
@@ -76,6 +77,7 @@ _AUTH: Final = FrameKind.AUTH
 _DENIED: Final = FrameKind.DENIED
 _WRITES: Final = FrameKind.WRITES
 _UNDECIDED: Final = FrameKind.UNDECIDED
+_ASK: Final = INT.pack(OpCode.ASK)
 _MAY_HOLD: Final = INT.pack(OpCode.MAY_HOLD)
 _DEFERRABLE: Final = frozenset({FrameKind.READ, FrameKind.WATCH, FrameKind.RELAY})
 """What may wait for a later turn. Other answers are cheap, and some affect the next requests."""
@@ -251,9 +253,9 @@ class Client:
 
     @property
     def is_idle(self) -> bool:
-        """Whether a read can be answered on arrival."""
+        """Whether a read that needs no barrier can be answered on arrival."""
         return (
-            not (self.outstanding_bytes > 0 or self.full or self.is_fresh)
+            not (self.outstanding_bytes > 0 or self.full)
             and self.session is not None
             and self._work.left > 0
         )
@@ -273,16 +275,13 @@ class Client:
         self._admit_held(handler, len(runs))
         self.advance(handler)
 
-    @property
-    def may_wait(self) -> bool:
-        """Whether a linearizable read can join a read barrier at once."""
-        return self.is_fresh and not self.held and self.session is not None
+    def ends_with_a_barrier(self) -> bool:
+        """Whether the writes that it has just sent will do as a barrier for the reads behind."""
+        return not self.held and len(self.pending) > 0 and self.pending[-1][0] is _APPLY
 
-    def wait_for_barrier(self, frame: bytes) -> None:
-        """Queue a read for a read barrier; the fast path of ``take_in``."""
-        self.outstanding_bytes += len(frame)
-        self.pending.append((_FRESH, _READ, frame, self._join_barrier()))
-        self.reads += 1
+    def needs_barrier(self, read: bytes) -> bool:
+        """Whether this read does. A query of an object that must be fresh follows a sync."""
+        return self.is_fresh and not self._barriers.is_current and read[8:12] != _ASK
 
     def _join_barrier(self) -> int:
         """The token of the next read barrier, where a client is listed once for all its reads."""
@@ -391,7 +390,7 @@ class Client:
         if self.session is None:
             return False
         if kind is _READ:
-            if self.is_fresh:
+            if self.needs_barrier(frames):
                 self.pending.append((_FRESH, kind, frames, self._join_barrier()))
                 self.reads += 1
                 return True
@@ -405,7 +404,9 @@ class Client:
                 return True
         elif kind is _UNDECIDED:
             return False
-        elif (kind is _SYNC or kind is _RECONFIG) and not self.is_read_only:
+        elif (
+            (kind is _SYNC and not self._barriers.is_current) or kind is _RECONFIG
+        ) and not self.is_read_only:
             token = self._barriers.open_token()
             self._barriers.syncs[token].append(self.number)
             self.pending.append((Due.SYNC, kind, frames, token))

@@ -3,7 +3,7 @@
 from typing import Final
 
 from quorate.protocol.connection import FrameKind
-from quorate.protocol.extensions import Granted, encode_granted, parse_negotiate
+from quorate.protocol.extensions import Granted, Reads, encode_granted, parse_negotiate
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, encode_reply
 from quorate.service.access.authenticator import Authenticator
@@ -128,8 +128,10 @@ class RareRequests:
         asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self._settings
         hangup_ms = client.hangup_timeout_ms = grant_hangup_ms(client, asked)
         layout = self._group.layout_for(client, asked.routes)
+        client.is_fresh = client.is_fresh and not asked.reads_locally
+        reads = Reads.FRESH if client.is_fresh else Reads.LOCAL
         granted = Granted(
-            hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max, layout, grants_locks=True
+            hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max, layout, True, reads
         )
         client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.OK, encode_granted(granted)))
 

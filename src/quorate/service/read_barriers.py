@@ -1,7 +1,8 @@
 """The read barriers that clients wait for, each known by a token.
 
-All syncs and linearizable reads of a turn share one. Few are outstanding at a time; later clients
-share the next one. A ``reconfig`` waits here too, under a negative token (``reconfigurations.py``).
+All syncs and fresh reads of a turn share one, unless a lease spares them that. Few are outstanding
+at a time; later clients share the next one. A ``reconfig`` waits here too, under a negative token
+(``reconfigurations.py``).
 """
 
 from typing import Final
@@ -17,12 +18,13 @@ class ReadBarriers:
         syncs: by token, the connection of each sync or reconfig.
         readers: by token of a read barrier, the connections with reads, each once.
         is_due: whether a barrier should be requested; a field, because every turn reads it.
+        is_current: the requests that are being taken in need no barrier.
     """
 
     def __init__(self) -> None:
         self.syncs: dict[int, list[int]] = {}
         self.readers: dict[int, list[int]] = {}
-        self.is_due = False
+        self.is_due = self.is_current = False
         self._token = 0  # the newest
         self._is_open = False  # its barrier is not requested yet
 

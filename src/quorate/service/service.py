@@ -151,8 +151,13 @@ class ClientService(RequestHandler):
 
     # ---- the path of a request -----------------------------------------------------------------
 
-    def client_received(self, connection: int, data: bytes, now_ms: int) -> None:
-        """Process a chunk of untrusted bytes from a client."""
+    def client_received(
+        self, connection: int, data: bytes, now_ms: int, is_current: bool = False
+    ) -> None:
+        """Process a chunk of untrusted bytes from a client.
+
+        ``is_current``: the tree has every write that was acknowledged before they came.
+        """
         client = self._clients.get(connection)
         if client is None:
             return
@@ -166,27 +171,32 @@ class ClientService(RequestHandler):
             if not client.paused:
                 self.connections.pause(client)
         else:
-            self._take_in(client, data)
+            self._take_in(client, data, is_current)
 
     def go_on(self, client: Client) -> None:
         """Spend a share of the turn's work on a client that has waited for it."""
         client.advance(self)
         while client.unparsed and self._work.left > 0:
-            self._take_in(client, client.unparsed.pop(0))
+            self._take_in(client, client.unparsed.pop(0), False)
         if client.unparsed:
             self._budget.wait(client.number, False)
 
-    def _take_in(self, client: Client, data: bytes) -> None:
+    def _take_in(self, client: Client, data: bytes, is_current: bool) -> None:
+        self.barriers.is_current = is_current
+        previous = _PING
         for kind, frames in client.bytes_in.receive(data):
             if client.ended:
-                return
+                break
+            if previous is _WRITES and not is_current and client.ends_with_a_barrier():
+                self.barriers.is_current = is_current = True
+            previous = kind
             if not client.credentials.is_admitted and kind not in BEFORE_AUTH:
                 client.take_in(FrameKind.DENIED, frames, self)
-            elif (kind is _READ or kind is _PING) and client.is_idle:
+            elif (
+                kind is _PING or (kind is _READ and (is_current or not client.is_fresh))
+            ) and client.is_idle:
                 self.answer(client, kind, frames)
                 continue  # that has counted its work
-            elif kind is _READ and client.may_wait:
-                client.wait_for_barrier(frames)
             elif kind is _WRITES and (
                 self.data_cap.checks_all
                 or (
@@ -206,6 +216,7 @@ class ClientService(RequestHandler):
             self._work.left -= _FRAME_WORK
             if self._work.left <= 0:
                 self._work.pulse()
+        self.barriers.is_current = False
         if (
             client.outstanding_bytes  # 0 if all requests were answered at once
             and not client.paused

@@ -51,11 +51,13 @@ class ServiceSettings:
         watches_per_connection_max: a connection that asks for more is closed; 0 for no limit.
         watches_max: limit for all together; the connection with the most is closed.
         feed_bytes_max: of the recent changes that feeds read; a page is a fixed part of it.
-        fresh_reads: every read waits for a read barrier, and so is linearizable
-        (docs/reference/reads.md). words: four-letter words that are answered. list_max: maximum
-        lines per list in four-letter words and on the admin address. read_only: without a quorum,
-        serve reads to clients that accept a read-only node. reconfigurable: clients may change the
-        members, if they have the permission. adds_client_addresses: add them to a
+        fresh_reads: reads are linearizable, unless their client asks for local ones
+            (docs/reference/reads.md).
+        words: four-letter words that are answered.
+        list_max: maximum lines per list in four-letter words and on the admin address.
+        read_only: without a quorum, serve reads to clients that accept a read-only node.
+        reconfigurable: clients may change the members, if they have the permission.
+        adds_client_addresses: add them to a
         ``/zookeeper/config`` that has none. super_digest: ``user:base64(sha1(user:password))`` of
         the superuser; empty for none. digest_algorithm: ``hashlib``'s name of the hash in
         ``digest`` identities. exists_needs_read: ``exists`` needs READ permission, as in ZooKeeper

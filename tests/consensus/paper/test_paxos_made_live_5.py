@@ -12,19 +12,20 @@ from support.study_cluster import answers, led_by_1, propose_to
 
 @catches("paxos-promises-during-a-lease")
 def test_pl_2_5_2_the_master_reads_locally_while_no_other_can_be_elected():
-    """Heartbeats renew the lease; it ends before the acceptors promise another ballot."""
-    cluster = RaftCluster(engine="paxos", settings=EngineSettings(lease_reads=True))
+    """Reads renew the lease; it ends before the acceptors promise another ballot."""
+    cluster = RaftCluster(engine="paxos", settings=EngineSettings(lease_reads=True, promise_ms=500))
     cluster.run(3000)
     master = cluster.leader()
     rival, acceptor = (node for node in cluster.nodes if node != master)
+    cluster.get_lease(master)
     cluster.isolate([rival, acceptor])
     cluster.tell_closed(master)
     cluster.read(master, "during")
     assert "during" in cluster.reads_done
     assert not cluster.network
-    lease = cluster.nodes[master].state.leading.lease
+    lease = cluster.nodes[master].state.leading.leases
     prepare = Prepare(30 + rival, is_forced=False)
-    while lease.is_held(cluster.now_ms):
+    while cluster.now_ms < lease.until_ms:
         cluster.run(10)
         assert answers(cluster, rival, acceptor, prepare) == []
     cluster.read(master, "after")

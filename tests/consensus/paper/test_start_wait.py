@@ -197,13 +197,16 @@ def test_a_member_with_another_configuration_does_not_end_the_wait():
 @catches(ignores_the_setup, "takes-part-at-once")
 def test_a_lease_promise_outlives_a_restart_without_leases():
     """The other follower has no leases any more either, and would win with that vote."""
-    cluster = RaftCluster(settings=EngineSettings(start_wait_ms=WAIT_MS, lease_reads=True))
+    cluster = RaftCluster(
+        settings=EngineSettings(start_wait_ms=WAIT_MS, lease_reads=True, promise_ms=500)
+    )
     cluster.run(2 * WAIT_MS)
     leader = cluster.leader()
     one, other = (node for node in cluster.nodes if node != leader)
     cluster.settings = replace(cluster.settings, lease_reads=False)
     restart(cluster, other)
     cluster.run(2 * WAIT_MS)
+    cluster.get_lease(leader)
     restart(cluster, one)
     cluster.step(leader, PeerOpened(one))
     del cluster.network[1:]  # its reminder arrives, but no heartbeat

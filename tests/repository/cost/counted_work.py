@@ -222,7 +222,7 @@ class Counting(Tracing):
                 self.counts.clear()
             sys.settrace(self.trace if number >= WARM_ROUNDS else None)
             for (server, connection), chunk in zip(clients, chunks, strict=True):
-                server.client_received(connection, chunk)
+                server.client_received(connection, chunk, self.trio.now_ms)
             self.trio.settle()
             sys.settrace(None)
         return self.per_operation(rounds * connections * window)

@@ -1,10 +1,10 @@
 """RA-8: reads by lease are never stale while clocks keep to the drift bound, and may be beyond it.
 
-Engines first, rule by rule, each with the same story told without the rule; then whole servers
-under drifting clocks, checked by the linearizability checker.
+Engines first: each story also runs without the rule that it is about, and must fail then. Then
+whole servers under drifting clocks, checked by the linearizability checker.
 """
 
-from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
@@ -13,12 +13,20 @@ from quorate.checking.linearizability import check
 from quorate.checking.models.catalogue import model_named
 from quorate.checking.verdict import Answer, Budget
 from quorate.consensus.engine import PeerClosed, Received
+from quorate.consensus.member_change import Change, NewMember
 from quorate.consensus.raft import leases
-from quorate.consensus.raft.leases import Lease, Promise
+from quorate.consensus.raft.lease_state import LeaderLeases, Promise
 from quorate.consensus.raft.messages import (
     AppendReply,
-    HeartbeatReply,
+    Heartbeat,
+    LeaseGrant,
     LeasePromise,
+    LeaseRequest,
+    Promised,
+    PromiseRequest,
+    ReadReply,
+    ReadRequest,
+    TermNotice,
     TimeoutNow,
     VoteRequest,
 )
@@ -35,350 +43,321 @@ from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import cut_off, others, settle
-from support.mutants import must_fail
-from support.raft_cluster import Letter, RaftCluster, remove
+from support.mutants import catches, rewritten
+from support.raft_cluster import RaftCluster
 from support.virtual_client import Client
 
-TIMEOUT_MS = 500
-LEASES = EngineSettings(
-    election_timeout_ms=TIMEOUT_MS, heartbeat_ms=100, lease_reads=True, clock_drift_percent=110
-)
-LEASE_MS = leases.lease_ms(TIMEOUT_MS, 110)
+PROMISE_MS = 400
+"""Ten times the default, so that a story has time to go wrong."""
+LEASE_MS = leases.lease_ms(PROMISE_MS, 110)
+STALE = "stale read"
 
 
-def leased(voters: int = 3) -> RaftCluster:
-    """Node 1 leads and holds a fresh lease; everybody's first promise, of the start, is over."""
-    cluster = RaftCluster(voters, settings=LEASES)
-    for node in cluster.nodes.values():
-        node.state.timer.deadline_ms = cluster.now_ms + 100_000
-    cluster.advance(TIMEOUT_MS + 20)
+def led_by_1(voters: int = 3, learners: int = 0, promise_ms: int = PROMISE_MS) -> RaftCluster:
+    settings = EngineSettings(lease_reads=True, promise_ms=promise_ms)
+    cluster = RaftCluster(voters, learners=learners, settings=settings)
     cluster.elect(1)
     cluster.propose(1, "a")
-    cluster.settle()
-    cluster.run(110)
-    assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
+    cluster.run(200)
     return cluster
 
 
-def elects_another(cluster: RaftCluster, limit_ms: int = 3_000) -> int:
-    """Let time pass for all but node 1, until one of them leads; how long that took."""
-    begin = cluster.now_ms
+def held_by(node: int, voters: int = 3, learners: int = 0) -> RaftCluster:
+    """Node 1 leads, and this node has just got a lease."""
+    cluster = led_by_1(voters, learners)
+    cluster.get_lease(node)
+    return cluster
+
+
+def read(cluster: RaftCluster, node: int) -> bool:
+    """Whether a read is answered without a message; a stale answer raises."""
+    index = cluster.nodes[node].engine.leased_index(cluster.now_ms)
+    committed = max(each.state.commit_index for each in cluster.nodes.values() if each.is_up)
+    assert not 0 < index < committed, f"{STALE} on arrival"
+    token = f"r{len(cluster.reads)}"
+    cluster.read(node, token)
+    return token in cluster.reads_done
+
+
+def write_elsewhere_and_read(cluster: RaftCluster, node: int, ms: int = 1_500) -> None:
+    for _ in range(ms // 10):
+        for other, each in cluster.nodes.items():
+            if other != node and each.is_up and each.leadership.established:
+                cluster.propose(other, "newer")
+        cluster.settle()
+        read(cluster, node)
+        cluster.run(10)
+    assert any("newer" in each.applied for each in cluster.nodes.values())
+
+
+def elects_another(cluster: RaftCluster) -> int:
+    """Let time pass for all but node 1, until one of them leads and has written; its id."""
     rest = [node for node in cluster.nodes if node != 1]
-    while not any(cluster.nodes[node].leadership.established for node in rest):
-        assert cluster.now_ms - begin < limit_ms, "nobody is elected"
+    for _ in range(300):
         cluster.advance(10, only=rest)
         cluster.settle()
-    return cluster.now_ms - begin
+        for node in rest:
+            if cluster.nodes[node].leadership.established:
+                cluster.propose(node, "newer")
+                cluster.settle()
+                return node
+    raise AssertionError("nobody is elected")
 
 
-def new_leader(cluster: RaftCluster) -> int:
-    return next(
-        node for node in cluster.nodes if node != 1 and cluster.nodes[node].leadership.established
-    )
+def counts(cluster: RaftCluster, node: int = 1):
+    return cluster.nodes[node].engine.statistics().leases
 
 
-# ---- what a lease gives ------------------------------------------------------------------------
+# ---- what a lease gives, and what it costs -----------------------------------------------------
 
 
-def test_ra_8_leader_with_a_lease_answers_without_a_message() -> None:
-    """RA-8: no round, no message, the present commit index."""
-    cluster = leased()
-    cluster.network.clear()
-    cluster.read(1, "r")
-    assert cluster.reads_done == {"r": cluster.nodes[1].state.commit_index}
-    assert cluster.network == []
+def test_ra_8_every_member_reads_without_a_message() -> None:
+    cluster = led_by_1(voters=5, learners=1)
+    for node in cluster.nodes:
+        cluster.get_lease(node)
+        assert cluster.nodes[node].engine.leased_index(cluster.now_ms) > 0
+        assert read(cluster, node)
+        assert not cluster.network
+        assert counts(cluster, node).obtained
 
 
-def test_ra_8_follower_gets_its_read_barrier_by_the_leaders_lease() -> None:
-    """RA-8: one question, one answer; nobody else is asked."""
-    cluster = leased()
-    cluster.network.clear()
+@pytest.mark.parametrize("voters", [3, 5])
+@pytest.mark.parametrize("node", [1, 2])
+def test_frequent_reads_keep_the_lease(voters: int, node: int) -> None:
+    cluster = led_by_1(voters, promise_ms=40)
+    cluster.get_lease(node)
+    for _ in range(200):
+        cluster.advance(3)
+        cluster.settle()
+        assert read(cluster, node)
+        cluster.settle()
+
+
+@pytest.mark.parametrize("node", [1, 2])
+def test_ra_8_a_node_that_is_cut_off_answers_until_its_lease_ends(node: int) -> None:
+    cluster = held_by(node)
+    until_ms = cluster.now_ms + LEASE_MS
+    cluster.isolate()
+    while cluster.now_ms < until_ms + 30:
+        cluster.advance(1)
+        assert read(cluster, node) == (cluster.now_ms < until_ms)
+
+
+def test_nothing_is_promised_for_rare_reads() -> None:
+    cluster = led_by_1()
+    for _ in range(3):
+        read(cluster, 1)
+        read(cluster, 2)
+        cluster.run(1_000)
+    assert not any(isinstance(each, PromiseRequest | LeaseGrant) for each in cluster.delivered)
+
+
+def test_no_lease_is_asked_for_before_the_feature_level_allows_it() -> None:
+    cluster = led_by_1()
+    for node in cluster.nodes.values():
+        node.state.may_ask_for_leases = False
+    for node in (1, 1, 2, 2):
+        assert not read(cluster, node)
+        cluster.settle()
+    assert not any(isinstance(each, PromiseRequest | LeaseRequest) for each in cluster.delivered)
+
+
+def test_a_leader_and_one_follower_of_three_need_no_round() -> None:
+    """Also without leases."""
+    cluster = RaftCluster(3)
+    cluster.elect(1)
+    cluster.run(100)
+    cluster.delivered.clear()
     cluster.read(2, "r")
-    (question,) = cluster.network
-    cluster.deliver_one()
-    (answer,) = cluster.network
-    assert (question.to, answer.to) == (1, 2)
-    cluster.deliver_one()
+    cluster.settle()
+    assert [type(message) for message in cluster.delivered] == [ReadRequest, ReadReply]
     assert "r" in cluster.reads_done
 
 
-def test_ra_8_lease_ends_by_itself_and_reads_go_back_to_rounds() -> None:
-    """RA-8: cut off, a leader answers for as long as its lease lasts and not a tick longer."""
-    cluster = leased()
-    cluster.isolate([1], [2, 3])
-    held_until = cluster.nodes[1].state.leading.lease._from_ms
-    assert held_until is not None
-    held_until += LEASE_MS
-    answered = 0
-    while cluster.now_ms < held_until + 30:
-        cluster.advance(1)
-        cluster.network.clear()
-        cluster.read(1, f"r{cluster.now_ms}")
-        answered += f"r{cluster.now_ms}" in cluster.reads_done
-        assert (f"r{cluster.now_ms}" in cluster.reads_done) == (cluster.now_ms < held_until)
-    assert answered > LEASE_MS - 150
+def test_a_sole_voter_needs_no_clock() -> None:
+    cluster = RaftCluster(1)
+    cluster.run(100)
+    assert cluster.nodes[1].engine.leased_index(1 << 50) == cluster.nodes[1].state.commit_index
 
 
-def test_ra_8_without_leases_nothing_is_promised() -> None:
-    """RA-8: the setting is explicit: by default no vote is bound, and every read takes a round."""
-    cluster = RaftCluster(3)
-    cluster.elect(1)
-    cluster.run(300)
-    assert not cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
-    assert not cluster.nodes[2].state.promise.is_kept(cluster.now_ms)
-    cluster.isolate([1], [2, 3])
-    cluster.read(1, "r")
-    assert cluster.reads_done == {}
-
-
-def test_ra_8_members_without_leases_give_none() -> None:
-    """RA-8: an echo is no promise, and one that is too short is none either."""
-    cluster = leased()
+def test_nodes_without_leases_promise_and_grant_nothing() -> None:
+    """Their clocks may be untrustworthy. Nor does the heartbeat reply of 0.3.0 give a lease."""
+    cluster = led_by_1()
+    cluster.settings = replace(cluster.settings, lease_reads=False)
+    for node in (2, 3):
+        cluster.crash(node)
+        cluster.start(node)
+    cluster.run(200)
     state = cluster.nodes[1].state
-    state.leading.lease.drop()
-    cluster.isolate([1], [2, 3])
-    cluster.run(110)
-    for voter in (2, 3):
-        cluster.step(1, Received(voter, HeartbeatReply(state.term, state.round)))
-        promise = LeasePromise(state.term, state.round, TIMEOUT_MS - 1)
-        cluster.step(1, Received(voter, promise))
-    assert not state.leading.lease.is_held(cluster.now_ms)
-    cluster.step(1, Received(2, LeasePromise(state.term, state.round, TIMEOUT_MS)))
-    assert state.leading.lease.is_held(cluster.now_ms)
+    for _ in range(3):
+        assert not read(cluster, 1)
+        cluster.settle()
+        cluster.step(1, Received(2, LeasePromise(state.term, state.round, 500)))
+    cluster.transfer(1, 2)
+    cluster.run(200)
+    for _ in range(3):
+        assert not read(cluster, 1)
+        cluster.settle()
+    assert counts(cluster, 2).refused == 1
 
 
-# ---- rules, and the same stories without them --------------------------------------------------
+@pytest.mark.parametrize("reader", [1, 2])
+def test_a_dead_leader_costs_one_short_promise_more(reader: int) -> None:
+    cluster = led_by_1(voters=5, promise_ms=40)
+    cluster.get_lease(reader)
+    cluster.crash(1)
+    cluster.tell_closed(1)
+    begin_ms = cluster.now_ms
+    elects_another(cluster)
+    assert 40 <= cluster.now_ms - begin_ms <= 70
 
 
-def write_there_and_read_here(cluster: RaftCluster) -> None:
-    """10 ms pass; whoever else leads commits, then node 1 is read: a stale answer raises."""
-    cluster.advance(10)
-    cluster.settle()
-    for node in cluster.nodes:
-        if node != 1 and cluster.nodes[node].leadership.established:
-            cluster.propose(node, f"newer {cluster.now_ms}")
-            cluster.settle()
-    cluster.read(1, f"r{cluster.now_ms}")
+def test_a_silent_holder_delays_writes_once() -> None:
+    cluster = led_by_1(promise_ms=40)
+    cluster.get_lease(2)
+    cluster.drop_if = lambda letter: letter.sender == 2 and isinstance(letter.message, AppendReply)
+    waited = 0
+    for _ in range(90):
+        cluster.propose(1, "b")
+        read(cluster, 2)
+        cluster.run(10)
+        waited += cluster.nodes[1].state.commit_index < cluster.nodes[1].state.log.last_index
+    assert 0 < waited <= 4
+    assert 0 < counts(cluster).delayed_commits <= 4 < counts(cluster).refused
 
 
-def a_pause_of_the_leader() -> None:
-    """It stands still until another leads and has committed; then a read comes before any tick."""
-    cluster = leased()
+def run_far(cluster: RaftCluster, far: set[int], readers: list[int]) -> dict[int, float]:
+    """Messages to and from these nodes take 40 ms. Returns each reader's share of leased reads."""
+    leased, under_way = dict.fromkeys(readers, 0), []
+    for step in range(1_000):
+        cluster.advance(2)
+        for node in readers:
+            leased[node] += read(cluster, node) and step >= 500
+        while cluster.network or (under_way and under_way[0][0] <= cluster.now_ms):
+            if not cluster.network:
+                cluster.network.append(under_way.pop(0)[1])
+            elif far & {cluster.network[0].sender, cluster.network[0].to}:
+                under_way.append((cluster.now_ms + 40, cluster.network.pop(0)))
+                continue
+            cluster.deliver_one()
+    return {node: count / 500 for node, count in leased.items()}
+
+
+@pytest.mark.parametrize("voters", [3, 5])
+def test_leases_grow_with_the_distance_between_all_nodes(voters: int) -> None:
+    cluster = led_by_1(voters, promise_ms=40)
+    assert run_far(cluster, set(cluster.nodes), [1, 2]) == {1: 1.0, 2: 1.0}
+
+
+def test_one_distant_follower_gets_no_lease_and_so_delays_no_write() -> None:
+    cluster = led_by_1(promise_ms=40)
+    assert run_far(cluster, {3}, [1, 2, 3]) == {1: 1.0, 2: 1.0, 3: 0.0}
+    assert list(cluster.nodes[1].state.leading.leases.holders) == [2]
+
+
+# ---- the leader's lease ------------------------------------------------------------------------
+
+
+@catches("judges-leases-by-the-last-tick", match=STALE)
+def test_the_leader_is_paused() -> None:
+    """Another leads and has committed; then a read comes before any tick."""
+    cluster = held_by(1)
     cluster.isolate([1], [2, 3])
     elects_another(cluster)
-    cluster.propose(new_leader(cluster), "newer")
-    cluster.settle()
-    cluster.read(1, "first thing")  # its last tick lies within the lease; a stale answer raises
-    assert "first thing" not in cluster.reads_done
+    assert not read(cluster, 1)
 
 
-def echoes_that_come_late() -> None:
-    """The echo arrives long after the heartbeat left: the lease is as old as the heartbeat."""
-    cluster = leased()
-    cluster.run(10)
-    state = cluster.nodes[1].state
-    state.leading.lease.drop()
-    state.leading.heartbeat_deadline_ms = cluster.now_ms
-    cluster.advance(10, only=[1])
-    sent_ms = cluster.now_ms
+@catches("leases-from-the-echo", match=STALE)
+def test_promises_come_late() -> None:
+    cluster = led_by_1()
+    cluster.drop_if = lambda letter: isinstance(letter.message, Promised)
     for _ in range(2):
-        cluster.deliver_one()  # heartbeats; the promises are under way
-    held = list(cluster.network)
-    assert all(isinstance(letter.message, LeasePromise) for letter in held)
-    cluster.network.clear()
+        read(cluster, 1)
+        cluster.settle()
+    late = next(message for message in cluster.delivered if isinstance(message, Promised))
     cluster.isolate([1], [2, 3])
-    cluster.advance(TIMEOUT_MS - 50)
-    for letter in held:
-        cluster.step(1, Received(letter.sender, letter.message))
-    elects_another(cluster)
-    cluster.propose(new_leader(cluster), "newer")
-    cluster.settle()
-    assert cluster.now_ms > sent_ms + LEASE_MS
-    cluster.read(1, "late")
-    assert "late" not in cluster.reads_done
+    cluster.tell_closed(1)
+    cluster.run(PROMISE_MS - 50)
+    cluster.step(1, Received(2, late))
+    write_elsewhere_and_read(cluster, 1)
 
 
-def a_transfer() -> None:
-    """The target leads at once, promises or not: its predecessor holds nothing any more."""
-    cluster = leased()
-    cluster.isolate([1, 2, 3])
+@catches("keeps-leases-across-a-hand-over", match=STALE)
+def test_the_leader_hears_nothing_of_its_successor() -> None:
+    cluster = held_by(1)
     cluster.transfer(1, 2)
     cluster.drop_if = lambda letter: letter.to == 1
-    cluster.settle()
-    assert cluster.nodes[2].leadership.established
-    cluster.propose(2, "newer")
-    cluster.settle()
-    assert cluster.nodes[1].leadership.leader == 1, "it heard nothing"
-    cluster.read(1, "r")
-    assert "r" not in cluster.reads_done
-
-
-def an_order_to_campaign_that_was_held_up() -> None:
-    """A transfer is given up, the leader leads on; much later its order arrives after all."""
-    cluster = leased()
-    cluster.transfer(1, 2)
-    orders = [letter for letter in cluster.network if isinstance(letter.message, TimeoutNow)]
-    cluster.network = [letter for letter in cluster.network if letter not in orders]
-    cluster.settle()
-    cluster.run(TIMEOUT_MS + 250)
-    assert cluster.nodes[1].leadership.established, "the transfer was given up"
-    cluster.isolate([1], [2, 3])
-    cluster.step(2, Received(1, orders[0].message))
-    cluster.settle()
-    cluster.propose(2, "newer")
-    cluster.settle()
-    cluster.read(1, "r")
-    assert "r" not in cluster.reads_done
-
-
-def a_hint_that_is_wrong() -> None:
-    """The leader's connections close, its process lives on and holds its lease."""
-    cluster = leased()
-    cluster.isolate([1], [2, 3])
-    for node in (2, 3):
-        cluster.step(node, PeerClosed(1))
-    for _ in range((LEASE_MS - 130) // 10):
-        write_there_and_read_here(cluster)
-        assert f"r{cluster.now_ms}" in cluster.reads_done, "the lease still runs"
-
-
-def a_voter_that_restarts() -> None:
-    """Its promise was in memory; what its earlier life promised holds all the same."""
-    cluster = leased(voters=3)
-    cluster.isolate([1, 2], [3])  # only node 2 promises
-    cluster.run(400)
-    cluster.isolate([1], [2, 3])
-    cluster.crash(2)
-    cluster.start(2)
-    cluster.nodes[3].state.timer.deadline_ms = cluster.now_ms
-    for _ in range(25):
-        write_there_and_read_here(cluster)
-
-
-def a_voter_that_wants_to_lead() -> None:
-    """The one voter that promised campaigns itself: its own vote is bound as well."""
-    cluster = leased(voters=3)
-    cluster.isolate([1, 2], [3])
-    cluster.run(700)  # node 3 promised long ago and may vote
-    cluster.isolate([1], [2, 3])
-    cluster.nodes[2].state.timer.deadline_ms = cluster.now_ms
-    for _ in range(25):
-        write_there_and_read_here(cluster)
-
-
-def a_voter_that_stood_still() -> None:
-    """It echoes with an old time in its hands: its promise counts from when it knows the time."""
-    cluster = leased(voters=3)
-    cluster.isolate([1, 2], [3])
-    for _ in range(45):  # node 2 stands still: what comes waits for it
-        cluster.advance(10, only=[1, 3])
-    cluster.network = [letter for letter in cluster.network if letter.to == 2]
-    cluster.settle()  # it goes on: hears and echoes everything before its next tick
-    assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
-    cluster.isolate([1], [2, 3])
-    for _ in range(30):
-        write_there_and_read_here(cluster)
-
-
-def a_voter_that_learns_a_newer_term() -> None:
-    """A promise is to nobody in particular: hearing of a newer term does not end it."""
-    cluster = leased(voters=3)
-    cluster.isolate([1, 2], [3])
-    cluster.run(700)
-    cluster.isolate([1], [2, 3])
-    term = cluster.nodes[1].state.term
-    cluster.step(2, Received(3, LeasePromise(term + 1, 1, TIMEOUT_MS)))  # anything of that term
-    assert cluster.nodes[2].state.leader == 0
-    cluster.step(3, Received(2, LeasePromise(term + 1, 1, TIMEOUT_MS)))
-    last = cluster.nodes[2].state.log.last_index
-    request = VoteRequest(term + 2, last, term, is_pre_vote=False, is_forced=False)
-    cluster.step(2, Received(3, request))
-    assert cluster.nodes[2].state.voted_for == 0
-    assert cluster.nodes[2].state.term == term + 1
-
-
-def the_only_voter_restarts() -> None:
-    """Node 1 removed itself and does not know yet that this is committed: it reads by its lease.
-
-    Node 2 needs nobody else to lead; what its earlier life promised is all that holds it back.
-    """
-    cluster = leased(voters=2)
-
-    def is_last_acknowledgement(letter: Letter) -> bool:
-        """What would tell node 1 that only node 2 votes now, for good."""
-        if letter.to != 1 or not isinstance(letter.message, AppendReply):
-            return False
-        configuration = cluster.nodes[1].state.configuration
-        return configuration.voters == (2,) and not configuration.outgoing
-
-    cluster.drop_if = is_last_acknowledgement
-    cluster.change(1, "alone", remove(1))
-    cluster.settle()
-    cluster.run(110)
-    assert cluster.nodes[2].state.configuration.members == (2,)
-    assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
-    cluster.isolate([1], [2])
-    cluster.crash(2)
-    cluster.start(2)
-    for _ in range(TIMEOUT_MS // 10 + 10):
-        write_there_and_read_here(cluster)
-    assert cluster.nodes[2].leadership.established, "it leads as soon as it may"
-
-
-STORIES: tuple[Callable[[], None], ...] = (
-    a_pause_of_the_leader,
-    echoes_that_come_late,
-    a_transfer,
-    an_order_to_campaign_that_was_held_up,
-    a_hint_that_is_wrong,
-    a_voter_that_restarts,
-    the_only_voter_restarts,
-    a_voter_that_wants_to_lead,
-    a_voter_that_stood_still,
-    a_voter_that_learns_a_newer_term,
-)
-
-
-@pytest.mark.sampled
-@pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
-def test_ra_8_no_read_by_lease_is_stale(story: Callable[[], None]) -> None:
-    """RA-8: whatever happens to the leader or to those who promised, no answer is from the past."""
-    story()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("is_transfer", [True, False])
-def test_sp_8_leases_are_disjoint(is_transfer: bool) -> None:
-    """After no message or millisecond of a transfer or a partition do two nodes hold a lease."""
-    cluster = leased()
-    holders: list[int] = []
-
-    def look() -> None:
-        now = [
-            node
-            for node, engine in cluster.nodes.items()
-            if engine.state.leading and engine.state.leading.lease.is_held(cluster.now_ms)
-        ]
-        assert len(now) <= 1
-        holders.extend(node for node in now if holders[-1:] != now)
-
-    look()
-    if is_transfer:
-        cluster.transfer(1, 2)
-    else:
-        cluster.isolate([1], [2, 3])
-    for _ in range(5 * TIMEOUT_MS):
-        while cluster.network:
-            cluster.deliver_one()
-            look()
-        cluster.settle()
-        cluster.advance(1)
-        look()
-    assert holders == [1, new_leader(cluster)]
+    write_elsewhere_and_read(cluster, 1, ms=200)
 
 
 def only_dropped_at_a_transfer(patches: Patches) -> None:
-    patches.put(Lease, "bar", Lease.drop)
+    patches.put(LeaderLeases, "bar", lambda self: setattr(self, "until_ms", 0))
+
+
+@catches(only_dropped_at_a_transfer, match=STALE)
+@pytest.mark.parametrize("reader", [1, 3])
+def test_an_order_to_campaign_is_held_up(reader: int) -> None:
+    """The transfer is given up, and the leader leads on; much later its order arrives."""
+    cluster = led_by_1()
+    cluster.drop_if = lambda letter: isinstance(letter.message, TimeoutNow)
+    cluster.transfer(1, 2)
+    cluster.run(750)
+    assert cluster.nodes[1].leadership.established
+    for _ in range(2):
+        read(cluster, reader)
+        cluster.settle()
+    cluster.isolate([node for node in cluster.nodes if node != reader])
+    cluster.step(2, Received(1, TimeoutNow(cluster.nodes[1].state.term)))
+    cluster.settle()
+    write_elsewhere_and_read(cluster, reader, ms=200)
+
+
+@catches("hints-end-promises", match=STALE)
+def test_the_connections_of_a_living_leader_close() -> None:
+    cluster = held_by(1)
+    cluster.isolate([1], [2, 3])
+    for node in (2, 3):
+        cluster.step(node, PeerClosed(1))
+    write_elsewhere_and_read(cluster, 1)
+
+
+def promised_only_by_2() -> RaftCluster:
+    """Node 3 has not heard of the leader for long, and would vote."""
+    cluster = led_by_1()
+    cluster.isolate([1, 2], [3])
+    cluster.run(700)
+    cluster.get_lease(1)
+    cluster.isolate([1], [2, 3])
+    return cluster
+
+
+@catches("voters-start-without-a-promise", match=STALE)
+def test_a_voter_restarts() -> None:
+    cluster = promised_only_by_2()
+    cluster.crash(2)
+    cluster.start(2)
+    cluster.nodes[3].state.timer.deadline_ms = cluster.now_ms
+    write_elsewhere_and_read(cluster, 1, ms=2_000)
+
+
+@catches("candidates-are-not-bound", match=STALE)
+def test_the_voter_that_promised_wants_to_lead() -> None:
+    cluster = promised_only_by_2()
+    cluster.nodes[2].state.timer.deadline_ms = cluster.now_ms
+    write_elsewhere_and_read(cluster, 1)
+
+
+@catches("promises-from-the-last-tick", match=STALE)
+def test_a_voter_promises_after_a_pause() -> None:
+    cluster = led_by_1()
+    cluster.isolate([1, 2], [3])
+    cluster.run(700)
+    cluster.advance(PROMISE_MS - 10, only=[1, 3])
+    cluster.network.clear()
+    cluster.get_lease(1)
+    cluster.isolate([1], [2, 3])
+    cluster.tell_closed(1)
+    write_elsewhere_and_read(cluster, 1)
 
 
 def new_terms_end_promises(patches: Patches) -> None:
@@ -392,42 +371,201 @@ def new_terms_end_promises(patches: Patches) -> None:
     patches.put(RaftState, "set_vote", forget)
 
 
-@pytest.mark.sampled
-@pytest.mark.parametrize(
-    ("mutant", "story"),
-    [
-        ("judges-leases-by-the-last-tick", a_pause_of_the_leader),
-        ("leases-from-the-echo", echoes_that_come_late),
-        ("keeps-leases-across-a-hand-over", a_transfer),
-        (only_dropped_at_a_transfer, an_order_to_campaign_that_was_held_up),
-        ("hints-end-promises", a_hint_that_is_wrong),
-        ("voters-start-without-a-promise", a_voter_that_restarts),
-        ("the-only-voter-starts-without-a-promise", the_only_voter_restarts),
-        ("candidates-are-not-bound", a_voter_that_wants_to_lead),
-        ("promises-from-the-last-tick", a_voter_that_stood_still),
-        (new_terms_end_promises, a_voter_that_learns_a_newer_term),
-    ],
+@catches(new_terms_end_promises)
+def test_a_promise_binds_in_later_terms() -> None:
+    cluster = promised_only_by_2()
+    state = cluster.nodes[2].state
+    term = state.term
+    cluster.step(2, Received(3, TermNotice(term + 1)))
+    request = VoteRequest(term + 2, state.log.last_index, term, is_pre_vote=False, is_forced=False)
+    cluster.step(2, Received(3, request))
+    assert (state.voted_for, state.term) == (0, term + 1)
+
+
+@catches(
+    rewritten(RaftState._act_on_configuration, "self.leading.leases.recount(self.quorum)", "pass")
 )
-def test_ra_8_each_rule_of_leases_is_needed(mutant, story: Callable[[], None]) -> None:
-    """RA-8 can fail: without the rule its story ends in a read of the past, or a wrong vote."""
-    must_fail(mutant, story, match=r"stale read|voted_for|still runs")
+def test_a_sole_voter_that_gets_company_needs_promises() -> None:
+    cluster = led_by_1(voters=1)
+    for node in (2, 3):
+        cluster.join(node)
+    cluster.run_change(1, Change(add=(NewMember(2), NewMember(3))))
+    cluster.isolate([1], [2, 3])
+    elects_another(cluster)
+    assert not read(cluster, 1)
 
 
-def test_a_dead_leader_costs_an_election_timeout_where_leases_are_on() -> None:
-    """The price: voters wait for the lease although they know that its holder's process is gone."""
-    cluster = leased()
+@pytest.mark.long
+@pytest.mark.parametrize("is_transfer", [True, False])
+def test_sp_8_leases_are_disjoint(is_transfer: bool) -> None:
+    """After no message or millisecond of a transfer or a partition do two leaders hold a lease."""
+    cluster = held_by(1)
+    holders: list[int] = []
+
+    def look() -> None:
+        leaders = {node: each.state.leading for node, each in cluster.nodes.items()}
+        now = [node for node, it in leaders.items() if it and it.leases.until_ms > cluster.now_ms]
+        assert len(now) <= 1
+        holders.extend(node for node in now if holders[-1:] != now)
+
+    look()
+    if is_transfer:
+        cluster.transfer(1, 2)
+    else:
+        cluster.isolate([1], [2, 3])
+    for _ in range(2_500):
+        for node, each in cluster.nodes.items():
+            if each.leadership.established:
+                read(cluster, node)
+        while cluster.network:
+            cluster.deliver_one()
+            look()
+        cluster.advance(1)
+        look()
+    assert holders == [1, cluster.leader()]
+
+
+# ---- the leases of followers -------------------------------------------------------------------
+
+
+@catches("commits-without-the-holder", match=STALE)
+def test_a_holder_is_cut_off() -> None:
+    cluster = held_by(2)
+    cluster.isolate([1, 3], [2])
+    write_elsewhere_and_read(cluster, 2)
+
+
+@catches("holders-read-what-they-know-committed", match=STALE)
+def test_a_holder_misses_the_commit() -> None:
+    cluster = held_by(2)
+    cluster.drop_if = lambda letter: letter.to == 2 and isinstance(letter.message, Heartbeat)
+    write_elsewhere_and_read(cluster, 2, ms=100)
+
+
+@catches("holders-trust-the-last-tick", match=STALE)
+def test_a_holder_is_paused() -> None:
+    cluster = held_by(2)
+    cluster.isolate([1, 3], [2])
+    cluster.advance(PROMISE_MS + 20, only=[1, 3])
+    write_elsewhere_and_read(cluster, 2, ms=100)
+
+
+@catches("leases-from-the-grant", match=STALE)
+def test_a_grant_comes_late() -> None:
+    cluster = led_by_1()
+    cluster.drop_if = lambda letter: isinstance(letter.message, LeaseGrant)
+    for _ in range(2):
+        read(cluster, 2)
+        cluster.settle()
+    (grant,) = (message for message in cluster.delivered if isinstance(message, LeaseGrant))
+    cluster.isolate([1, 3], [2])
+    cluster.run(PROMISE_MS - 50)
+    cluster.step(2, Received(1, grant))
+    write_elsewhere_and_read(cluster, 2)
+
+
+@catches("transfers-while-followers-hold-leases", match=STALE)
+def test_leadership_is_transferred() -> None:
+    cluster = held_by(2)
+    cluster.isolate([1, 3], [2])
+    cluster.transfer(1, 3)
+    write_elsewhere_and_read(cluster, 2)
+    assert cluster.leader() == 3
+
+
+@catches("grants-without-a-promise", match=STALE)
+def test_the_leader_is_deposed() -> None:
+    cluster = held_by(2)
+    cluster.isolate([1, 3], [2])
+    for node, sender in (1, 3), (3, 1):
+        cluster.step(node, Received(sender, TermNotice(9)))
+    write_elsewhere_and_read(cluster, 2)
+
+
+@catches("voters-start-without-a-promise", match=STALE)
+def test_the_leader_restarts() -> None:
+    cluster = held_by(2)
+    cluster.isolate([1, 3], [2])
     cluster.crash(1)
-    cluster.tell_closed(1)
-    took_ms = elects_another(cluster)
-    assert TIMEOUT_MS - 120 <= took_ms <= TIMEOUT_MS + 150
+    cluster.tell_closed(1, only=[3])
+    cluster.start(1)
+    write_elsewhere_and_read(cluster, 2, ms=2_000)
 
 
-def test_heartbeats_alone_keep_the_lease() -> None:
-    """An idle leader holds its lease all the time."""
-    cluster = leased()
-    for _ in range(300):
-        cluster.run(10)
-        assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
+@catches("the-only-voter-starts-without-a-promise", match=STALE)
+def test_the_only_voter_restarts() -> None:
+    cluster = held_by(2, voters=1, learners=1)
+    cluster.isolate([1], [2])
+    cluster.crash(1)
+    cluster.start(1)
+    write_elsewhere_and_read(cluster, 2)
+
+
+@catches(rewritten(leases.grant, "state.log.last_index", "state.commit_index"), match=STALE)
+def test_a_holder_has_acknowledged_in_an_earlier_life() -> None:
+    cluster = led_by_1(voters=5)
+    cluster.drop_if = lambda letter: letter.sender > 2 and isinstance(letter.message, AppendReply)
+    cluster.propose(1, "b")
+    cluster.settle()
+    cluster.crash(2)
+    cluster.start(2)
+    leader = cluster.nodes[1].state
+    cluster.step(2, Received(1, Heartbeat(leader.term, 0, 0)))
+    cluster.get_lease(2)
+    cluster.isolate([1, 3, 4, 5], [2])
+    cluster.step(1, Received(3, AppendReply(leader.term, leader.log.last_index)))
+    assert "b" in cluster.nodes[1].applied
+    assert not read(cluster, 2)
+
+
+@catches("holders-keep-leases-across-configurations", match=STALE)
+def test_the_voters_are_replaced() -> None:
+    cluster = held_by(2)
+    for node in 4, 5:
+        cluster.join(node)
+    cluster.change(1, "c", Change(add=(NewMember(4), NewMember(5)), remove=(1, 2)))
+    while cluster.nodes[1].state.configuration.is_voter(1):
+        if cluster.network:
+            cluster.deliver_one()
+        else:
+            cluster.advance(10)
+    leader = cluster.nodes[1].state
+    cluster.step(2, Received(1, Heartbeat(leader.term, leader.commit_index, 0)))
+    cluster.isolate([1, 3, 4, 5], [2])
+    cluster.drop_if = lambda letter: letter.to == 1
+    cluster.settle()
+    cluster.isolate([3, 4, 5])
+    cluster.tell_closed(1, only=[3, 4, 5])
+    write_elsewhere_and_read(cluster, 2)
+
+
+@catches("releases-uncommitted-barriers")
+def test_a_read_fails_if_its_barrier_may_be_replaced() -> None:
+    cluster = held_by(2, voters=5)
+    cluster.isolate([1, 2], [3, 4, 5])
+    cluster.propose(1, "lost", "lost", "lost")
+    cluster.settle()
+    assert not read(cluster, 2)
+    cluster.step(2, Received(3, TermNotice(9)))
+    assert cluster.reads_failed == [list(cluster.reads)[-1]]
+
+
+def test_a_holder_asks_a_leader_that_cannot_commit() -> None:
+    cluster = held_by(2, voters=5)
+    cluster.drop_if = lambda letter: letter.sender > 2 and isinstance(letter.message, AppendReply)
+    cluster.propose(1, "stuck")
+    cluster.settle()
+    assert not read(cluster, 2)
+    cluster.run(PROMISE_MS + 20)
+    assert list(cluster.reads)[-1] in cluster.reads_done
+
+
+@catches("any-two-nodes-are-a-quorum", match=STALE)
+def test_a_minority_asks_its_old_leader() -> None:
+    cluster = led_by_1(voters=5)
+    cluster.isolate([1, 2], [3, 4, 5])
+    cluster.tell_closed(1, only=[3, 4, 5])
+    write_elsewhere_and_read(cluster, 2)
 
 
 # ---- whole servers, drifting clocks, and the checker -------------------------------------------
@@ -447,6 +585,7 @@ def history_under_drift(seed: int, drift_percent: int) -> History:
         election_timeout_spread_ms=10,
         heartbeat_ms=50,
         lease_reads=True,
+        promise_ms=150,
         clock_drift_percent=drift_percent,
     )
     settings = ServerSettings(
@@ -467,6 +606,8 @@ def history_under_drift(seed: int, drift_percent: int) -> History:
     ]
     writers[0].call(create(b"/r", b"0"))
     ensemble.world.run(200_000 + ensemble.world.draw(60_000))
+    for _ in range(3):  # for a lease
+        reader.call(get(OpCode.GET_DATA, b"/r"))
     cut_off(ensemble, leader)
     calls: list[tuple[Client, int, str, int | None, int]] = []
     returned: dict[tuple[int, int], int] = {}
@@ -545,5 +686,5 @@ def test_ra_8_beyond_the_bound_the_checker_of_engines_sees_leases_overlap() -> N
 @pytest.mark.usefixtures("_only_the_checker_looks")
 def test_ra_8_lease_without_a_drift_bound_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """RA-8 can fail: a lease as long as the promise is too long for clocks that drift."""
-    monkeypatch.setattr("quorate.consensus.raft.state.lease_ms", lambda timeout_ms, _: timeout_ms)
+    monkeypatch.setattr("quorate.consensus.raft.leases.lease_ms", lambda timeout_ms, _: timeout_ms)
     assert not all(is_linearizable(history_under_drift(seed, WITHIN)) for seed in range(8))

@@ -42,23 +42,19 @@ def test_a_node_that_was_always_alone_waits_for_nothing() -> None:
         assert restart(cluster) == 10
 
 
-def test_a_node_whose_term_began_before_its_snapshot_waits_once() -> None:
-    """Its disk does not show any more who voted when the term began; of the next term it does."""
+def test_a_lone_node_does_not_wait_after_a_snapshot() -> None:
     cluster = RaftCluster(1, settings=LEASES)
     wait_ms(cluster)
     cluster.propose(1, "a")
     cluster.take_snapshot(1)
-    assert TIMEOUT_MS <= restart(cluster) <= TIMEOUT_MS + 50
     assert restart(cluster) == 10
 
 
-def test_without_leases_a_lone_node_never_waits() -> None:
-    """Nothing is ever promised then."""
-    cluster = RaftCluster(1)
-    wait_ms(cluster)
-    cluster.propose(1, "a")
-    cluster.take_snapshot(1)
-    assert restart(cluster) == 10
+@pytest.mark.parametrize(("settings", "expected_ms"), [(LEASES, TIMEOUT_MS), (None, 0)])
+def test_a_sole_voter_with_a_learner_waits_if_it_grants_leases(settings, expected_ms) -> None:
+    cluster = RaftCluster(1, learners=1, settings=settings)
+    assert wait_ms(cluster) == 10, "it has never had a term"
+    assert expected_ms <= restart(cluster) <= expected_ms + 50
 
 
 def configured(index: int, epoch: int, configuration: Configuration) -> Entry:
@@ -70,24 +66,17 @@ SNAPSHOT = SnapshotMeta(3, 1, ALONE.encode())
 
 
 @pytest.mark.parametrize(
-    ("term", "vote", "entries", "snapshot", "expected"),
+    ("entries", "snapshot", "expected"),
     [
-        (2, 1, FOUNDED_BY_BOTH, None, False),  # alone when it voted for itself in term 2
-        (2, 2, FOUNDED_BY_BOTH, None, True),  # node 2 may lead in term 2
-        (2, 0, FOUNDED_BY_BOTH, None, True),  # it may have promised in term 1, and since
-        (1, 1, FOUNDED_BY_BOTH, None, True),  # it was not alone when term 1 began
-        (2, 1, [*FOUNDED_BY_BOTH, Entry(4, 2, EntryKind.NOOP, b"")], None, False),
-        (2, 1, [], SNAPSHOT, False),  # a snapshot of term 1 says who voted at its end
-        (1, 1, [], SNAPSHOT, True),  # and not who voted at its beginning
-        (1, 1, [Entry(4, 1, EntryKind.NOOP, b"")], SNAPSHOT, True),
-        (1, 1, FOUNDED_BY_BOTH[1:], SNAPSHOT, True),
+        (FOUNDED_BY_BOTH, None, True),  # node 2 may not know yet that it is removed
+        ([], SNAPSHOT, False),  # that is committed, so node 2 has no lease
+        ([Entry(4, 1, EntryKind.NOOP, b"")], SNAPSHOT, False),
     ],
 )
-def test_the_disk_shows_that_nobody_else_can_have_led(
-    term: int, vote: int, entries: list[Entry], snapshot: SnapshotMeta | None, expected: bool
+def test_a_node_that_was_left_alone_waits_until_a_snapshot_covers_that(
+    entries: list[Entry], snapshot: SnapshotMeta | None, expected: bool
 ) -> None:
-    """Its own newest vote, given when nobody else voted: anything less, and it keeps a promise."""
-    recovered = Recovered(encode_hard_state(term, vote), snapshot, entries)
+    recovered = Recovered(encode_hard_state(1, 1), snapshot, entries)
     start = partial(
         RaftState, node_id=1, configuration=BOTH, settings=LEASES, draw=lambda _: 0, now_ms=0
     )

@@ -10,6 +10,8 @@ from quorate.consensus.raft import messages as m
 from quorate.consensus.raft.codec import decode, decode_hard_state, encode, encode_hard_state
 from quorate.errors import RemoteProtocolError
 
+U32 = st.integers(0, (1 << 32) - 1)
+I64 = st.integers(-(1 << 63), (1 << 63) - 1)
 U64 = st.integers(0, (1 << 64) - 1)
 BOOL = st.booleans()
 CONFIGURATION = Configuration.of([1, 2, 3], [4]).encode()
@@ -49,7 +51,11 @@ MESSAGES = st.one_of(
     st.builds(m.AppendRejected, U64, U64, U64, U64),
     st.builds(m.Heartbeat, U64, U64, U64),
     st.builds(m.HeartbeatReply, U64, U64),
-    st.builds(m.LeasePromise, U64, U64, st.integers(0, (1 << 32) - 1)),
+    st.builds(m.LeasePromise, U64, U64, U32),
+    st.builds(m.PromiseRequest, U64, I64, U32),
+    st.builds(m.Promised, U64, I64, U32),
+    st.builds(m.LeaseRequest, U64, U64, I64),
+    st.builds(m.LeaseGrant, U64, U64, I64, U32, U64),
     st.builds(m.TermNotice, U64),
     st.builds(m.ReadRequest, U64, U64),
     st.builds(m.ReadReply, U64, U64, U64),

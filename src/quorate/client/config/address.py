@@ -131,6 +131,13 @@ def positive(name: str, value: object) -> int:
     return value
 
 
+def is_local(reads: object) -> bool:
+    """Validate the argument ``reads``; return whether it accepts stale reads."""
+    if reads not in ("linearizable", "local"):
+        raise UsageError(f'reads is "linearizable" or "local", not {reads!r}')
+    return reads == "local"
+
+
 def encode_user(auth: object) -> bytes:
     """Encode user and password for the ``digest`` scheme.
 

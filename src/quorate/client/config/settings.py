@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from quorate.client.config.address import Duration, encode_user, milliseconds
+from quorate.client.config.address import Duration, encode_user, is_local, milliseconds
 from quorate.client.config.hosts import read_hosts
 from quorate.client.config.tls import tls_context
 from quorate.client.core.effects import SessionSettings
@@ -57,6 +57,7 @@ def read_settings(
     tls: ssl.SSLContext | bool | None,
     exactly_once: bool | None,
     hangup_timeout_ms: Duration | None,
+    reads: str = "linearizable",
 ) -> tuple[SessionSettings, ssl.SSLContext | None, str]:
     """The settings, the TLS context and the chroot. ``connect`` documents the arguments.
 
@@ -92,6 +93,7 @@ def read_settings(
         exactly_once=None if exactly_once is None else bool(exactly_once),
         hangup_timeout_ms=hangup_timeout_ms,
         login=login,
+        reads_locally=is_local(reads),
     )
     return settings, given.tls() if tls is None else _context_of(tls), given.root
 

@@ -45,6 +45,7 @@ class SessionSettings(NamedTuple):
         is_supervisor: ask for one of the sessions that groups reserve for their supervisors.
         is_relay: ask for a new read-only session on every connection, and accept no other.
         login: a user whose password may change, in place of ``sasl`` or of ``credentials``.
+        reads_locally: accept stale reads.
     """
 
     endpoints: tuple[Endpoint, ...]
@@ -59,6 +60,7 @@ class SessionSettings(NamedTuple):
     is_supervisor: bool = False
     is_relay: bool = False
     login: Login | None = None
+    reads_locally: bool = False
 
 
 class Effects(NamedTuple):

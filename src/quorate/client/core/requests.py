@@ -504,10 +504,11 @@ def raw_body(frame: bytes, at: int) -> bytes:
 
 
 def negotiate(
-    hangup_timeout_ms: int, ends: tuple[SocketAddress, SocketAddress]
+    hangup_timeout_ms: int, ends: tuple[SocketAddress, SocketAddress], reads_locally: bool = False
 ) -> Request[Granted]:
     """Ask a quorate node for a hang-up timeout, and for its limits."""
-    part = wire.Part(OpCode.NEGOTIATE, encode_negotiate(hangup_timeout_ms, *ends))
+    body = encode_negotiate(hangup_timeout_ms, *ends, reads_locally=reads_locally)
+    part = wire.Part(OpCode.NEGOTIATE, body)
     return Request("negotiate", "", part, parse_granted)
 
 

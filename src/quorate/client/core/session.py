@@ -39,6 +39,7 @@ from quorate.protocol.extensions import (
     OWN_SUPERVISOR,
     TLS_ONLY,
     Granted,
+    Reads,
     SocketAddress,
     is_own_session,
 )
@@ -699,6 +700,7 @@ class SessionCore(SessionState):
         self._knows_limits = not self.is_own
         if self._knows_limits:
             self.grants_locks = False
+            self._note_reads(Reads.UNKNOWN)
             self._on_layout(None)
             traffic.refuse_unchanged()
         self._pending_replies = len(traffic.credentials)
@@ -718,7 +720,7 @@ class SessionCore(SessionState):
     def _negotiate(self) -> None:
         """Ask for the hang-up timeout, which may be in force even if the reply never comes."""
         asked_ms = self.lease.hangup_timeout_ms = self._hangup_timeout_ms or 0
-        request = requests.negotiate(asked_ms, self._ends)
+        request = requests.negotiate(asked_ms, self._ends, self.settings.reads_locally)
         self._pending_replies += 1
         self.traffic.send(internal(request, partial(self._on_negotiated, asked_ms)))
 
@@ -727,6 +729,7 @@ class SessionCore(SessionState):
             granted = Granted(0, self.settings.request_bytes_max, 0)
         self._on_layout(granted.layout)
         self.grants_locks = granted.grants_locks
+        self._note_reads(granted.reads)
         if asked_ms:
             self.lease.hangup_timeout_ms = granted.hangup_timeout_ms
         self.traffic.request_bytes_max = granted.request_bytes_max
@@ -736,6 +739,10 @@ class SessionCore(SessionState):
         )
         self._pending_replies -= 1
         self._connect_if_restored()
+
+    def _note_reads(self, reads: Reads) -> None:
+        is_stale_fine = self.settings.reads_locally or self.settings.is_relay
+        self.traffic.reads = Reads.LOCAL if is_stale_fine else reads
 
     def _connect_if_restored(self) -> None:
         assert self._pending_replies >= 0

@@ -22,6 +22,7 @@ from quorate.client.core.session import SessionCore
 from quorate.client.core.traffic import MALFORMED, XID_MAX
 from quorate.client.errors import Moved
 from quorate.errors import QuorateError, UsageError
+from quorate.protocol.extensions import Reads
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, encode_request
 from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER
 
@@ -85,6 +86,7 @@ class Shortcut:
         self._body_bytes_max = traffic.request_bytes_max - HEADS_BYTES_MAX
         # None: the core sends the next write, to detect numbering or after an unanswered write.
         self._is_numbered = traffic.numbering.known if traffic.numbering.is_settled else None
+        self._needs_syncs = traffic.reads is Reads.UNKNOWN
         self._has_ephemerals = traffic.has_ephemerals
         self._has_one_shots = len(core.one_shots) > 0
 
@@ -97,6 +99,7 @@ class Shortcut:
             return b"" if is_first else self.encode_write(at, request)
         if (
             request.kind is not _READ
+            or self._needs_syncs
             or len(request.body) > self._body_bytes_max
             or at.xid > _XID_MAX
         ):

@@ -12,6 +12,7 @@ A write that the service puts off is sent again, and so is all behind it (``put_
 Invariants:
     * writes take effect in the order in which they were submitted; a read sees all writes before
       it (and later ones only if it had to be sent again)
+    * unless local reads were asked for, a read sees all writes that were acknowledged before it
     * only users' commands are in flight behind a user's command, and no write behind an unnumbered
       command: the service cannot keep others from overtaking it
     * a guarded write is first sent only while none of its holds is lost (``guard.py``)
@@ -47,13 +48,17 @@ from quorate.client.errors import (
 from quorate.client.values import Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
-from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, Xid, encode_request
+from quorate.protocol.extensions import Reads
+from quorate.protocol.zookeeper import READS, REPLY_HEADER, ErrorCode, OpCode, Xid, encode_request
 
 MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 """Exceptions raised by decoding a malformed reply."""
 
 VIEW_SENDINGS_MAX: Final = 5
 """How often a snapshot's read is sent, each time to another node, if the nodes lack its view."""
+
+SYNC_PATH: Final = b"/zookeeper"
+"""The path used for ``sync`` requests, because it exists in every group."""
 
 XID_MAX: Final = 2**31 - 1
 _HEADER: Final = REPLY_HEADER.unpack_from
@@ -67,6 +72,10 @@ _AUTH_XID: Final = int(Xid.AUTH)
 _SET_WATCHES: Final = int(OpCode.SET_WATCHES2)
 _ADD_WATCH: Final = int(OpCode.ADD_WATCH)
 _CALL: Final = int(OpCode.CALL)
+_SYNC: Final = int(OpCode.SYNC)
+_UNKNOWN: Final = Reads.UNKNOWN
+_FRESH_READS: Final = frozenset(map(int, READS - {OpCode.ASK, OpCode.IN_VIEW, OpCode.MAY_HOLD}))
+"""The handle of an object chooses for its queries, a view is fixed, and a contender has written."""
 _NEWER_OPCODES: Final = (int(OpCode.CALL), int(OpCode.CUT))
 """A cluster that numbers writes may still answer these with UNIMPLEMENTED."""
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
@@ -112,6 +121,7 @@ class Traffic:
             lacks a view; or a write was over a quota or the cap on data, and the node may close
             the connection to have that reply confirmed.
         request_bytes_max: the largest request that the current or latest node accepts.
+        reads: what that node's reads see; if it is unknown, a sync precedes them.
         lease: renewed by every successful write.
         out: frames to send.
         finished: (request, value, error) of callers' requests, until the session collects them.
@@ -136,6 +146,7 @@ class Traffic:
         self.finished: list[tuple[Request[Any], Any, QuorateError | None]] = []
         self.request_bytes_max = request_bytes_max
         self.lease = lease
+        self.reads = Reads.UNKNOWN
         self.has_ephemerals = False
         self.hooks: SendHooks | None = None
         self._timeout_ms = timeout_ms
@@ -307,6 +318,7 @@ class Traffic:
         body_bytes_max = self.request_bytes_max - wire.HEADS_BYTES_MAX
         hooks, numbering = self.hooks, self.numbering
         passed: object = None  # the guard that was checked last; no hold ends during this loop
+        may_be_stale = self.reads is _UNKNOWN  # one sync serves all that is queued by now
         while queue and capacity > 0:
             request = queue[0]
             if request is stop:
@@ -332,11 +344,24 @@ class Traffic:
                         self.has_ephemerals = True
                     if hooks is not None and (request.is_ephemeral or request.opcode == _CALL):
                         hooks.before_ephemeral()
-                elif hooks is not None:
-                    hooks.before_read(request)
+                elif may_be_stale or hooks is not None:
+                    may_be_stale = self._before_read(request, may_be_stale)
                 self.send(request)
                 capacity -= 1
             queue.popleft()
+
+    def _before_read(self, request: Request[Any], may_be_stale: bool) -> bool:
+        """Send a sync if this request needs one; return whether later reads may still be stale."""
+        if may_be_stale and request.opcode in _FRESH_READS:
+            self.sync()
+            return False
+        if self.hooks is not None:
+            self.hooks.before_read(request)
+        return may_be_stale and request.opcode != _SYNC
+
+    def sync(self) -> None:
+        """Send a sync of the session's own, ahead of the next request."""
+        self.send(internal(requests.sync(SYNC_PATH, ""), _require_synced))
 
     def _wait_behind(self, command: Request[Any], now_ms: int) -> None:
         """Send no further write until this command, which a node may put off, is answered."""
@@ -594,6 +619,11 @@ class Traffic:
         self._put_off = None
         for queue in (self._queue, self._sent, self._auths):
             queue.clear()
+
+
+def _require_synced(error: QuorateError | None) -> None:
+    if error is not None:  # the read behind it may be stale
+        raise Reconnect(str(error), retry_same_node=False)
 
 
 def _lost(request: Request[Any], last_failure: str) -> ConnectionLost:

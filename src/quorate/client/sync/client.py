@@ -309,7 +309,7 @@ class Client:
         return [each[len(self._root) :] for each in inside]
 
     def sync(self, path: str = "/", *, timeout_ms: Duration | None = None) -> None:
-        """Make later reads see every write acknowledged to any client before this call."""
+        """Let local reads and watches catch up with every write acknowledged before this call."""
         self._call(requests.sync(encode_path(path, self._root), path), timeout_ms)
 
     def snapshot(self, *, max_age_ms: Duration = 0, timeout_ms: Duration | None = None) -> Snapshot:

@@ -3,6 +3,7 @@
 import ssl
 from collections.abc import Iterable
 from functools import partial
+from typing import Literal
 
 from quorate.client.config.address import Duration
 from quorate.client.config.settings import new_engine
@@ -21,6 +22,7 @@ def connect(
     tls: ssl.SSLContext | bool | None = None,
     exactly_once: bool | None = None,
     hangup_timeout_ms: Duration | None = None,
+    reads: Literal["linearizable", "local"] = "linearizable",
 ) -> Client:
     """Create a blocking client. It connects at its first use, so it can stand at module level.
 
@@ -45,5 +47,6 @@ def connect(
         tls=tls,
         exactly_once=exactly_once,
         hangup_timeout_ms=hangup_timeout_ms,
+        reads=reads,
     )
     return Client(engine, root)

@@ -70,7 +70,7 @@ The dissertation
     §4.2.3   no vote while a leader is heard     ``timers.has_live_leader``
     §6.2     check-quorum                        ``sending.check_quorum``
     §6.4     ReadIndex                           ``reads.begin_round``, ``reads.release_confirmed``
-    §6.4.1   leases                              ``reads.answer_by_lease``, ``leases.Promise``
+    §6.4.1   leases                              ``leases.read_as_leader``, ``leases.on_promised``
     §9.6     pre-vote                            ``election.start_pre_vote``
     §10.2.1  the leader writes in parallel       ``leader.on_durable``
     §10.2.2  batching and pipelining             ``sending.replicate``
@@ -83,6 +83,7 @@ In neither
     catching up while writes go on               ``catch_up.compact``
     signs of life during a long turn             ``busy.pulses``, ``busy.on_was_busy``
     signs of life on a slow link                 ``busy.on_arriving``
+    leases of followers                          ``leases.grant``, ``leases.read_as_follower``
     witnesses                                    ``witness``
     failover when a connection closes            ``election.on_leader_closed``
 """

@@ -107,6 +107,14 @@ _KINDS: Final[dict[type, Kind]] = {
     messages.ReadReply: Kind(
         "ReadReply", Purpose.DATA, "The read index is {0} (0: try again)", "index"
     ),
+    messages.PromiseRequest: Kind(
+        "PromiseRequest", Purpose.ROUTINE, "Request not to vote for {0} ms", "length_ms"
+    ),
+    messages.Promised: Kind(
+        "Promised", Purpose.ROUTINE, "Promise not to vote for {0} ms", "length_ms"
+    ),
+    messages.LeaseRequest: Kind("LeaseRequest", Purpose.ROUTINE, "Request for a read lease"),
+    messages.LeaseGrant: Kind("LeaseGrant", Purpose.ROUTINE, "Read lease of {0} ms", "length_ms"),
     messages.Reminder: Kind(
         "Reminder", Purpose.REPAIR, "The member has acknowledged entry {0}", "index"
     ),

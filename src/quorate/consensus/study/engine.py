@@ -30,6 +30,7 @@ from quorate.consensus.quorum import VoteResult
 from quorate.consensus.raft import (
     doubt,
     follower,
+    leases,
     log_paging,
     reads,
     repair,
@@ -183,8 +184,10 @@ class StudyEngine(ABC):
                 state.confirm_hard_state(event.sequence)  # requests are repeated, so answers are
             case events.ReadBarrier():
                 reads.on_read_barrier(state, event.token)
-            case events.Clock() if leading:
-                reads.answer_by_lease(state, leading, event.now_ms)
+            case events.Clock():
+                leases.on_clock(state, event.now_ms, is_for_followers=False)
+            case events.AllowLeases():
+                state.may_ask_for_leases = state.settings.lease_reads
             case events.PeerOpened():
                 self._on_peer_opened(event.peer)
             case events.PeerClosed():
@@ -601,6 +604,10 @@ class StudyEngine(ABC):
         """Whether leadership is established now, after the events since the last ``take``."""
         return self.state.is_established
 
+    def leased_index(self, now_ms: int) -> int:
+        """The read barrier that the master's lease gives without a message; changes nothing."""
+        return leases.leased_index(self.state, now_ms)
+
     def is_held_back(self) -> bool:
         """Never, since these engines have no witnesses."""
         return False
@@ -657,6 +664,8 @@ _ON_RAFT_MESSAGE: dict[type[Any], Callable[[RaftState, int, Any], None]] = {
     raft.Heartbeat: follower.on_heartbeat,
     raft.HeartbeatReply: sending.on_heartbeat_reply,
     raft.LeasePromise: sending.on_lease_promise,
+    raft.PromiseRequest: leases.on_promise_request,
+    raft.Promised: leases.on_promised,
     raft.ReadRequest: reads.on_read_request,
     raft.ReadReply: reads.on_read_reply,
     raft.InstallChunk: snapshots.on_chunk,

@@ -59,6 +59,8 @@ SITUATIONS = (
     _any("majority-overwritten", "an entry that a majority had is replaced (Raft Fig. 8)"),
     _any("lease-refuses-vote", "a node refuses its vote because a lease may still run",
          "vote refused: a lease may run"),
+    _any("commit-under-a-lease", "an entry is committed while a follower holds a read lease",
+         "commit-under-a-lease"),
     _any("transfer-given-up", "a transfer of leadership is given up", "transfer given up"),
     _any("log-paged", "a leader reads entries for a follower back from its disk"),
     _any("paged-log-compacted", "such entries are compacted before they are read"),

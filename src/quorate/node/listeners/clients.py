@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from quorate.events import CLIENT_REFUSED, CLIENT_UNREAD
+from quorate.node.clock import Clock
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security.identity import certified_subject
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
@@ -60,6 +61,7 @@ class ClientListener:
         self.server = server
         self.wake = wake
         self.wake_now = wake  # the driver replaces it
+        self.clock = Clock()
         self.pinged: list[ClientConnection] = []  # may hold a ping that the server has not seen
         self.sender_changes = 0  # chunks that came from another client than the one before
         self._last_sender = 0
@@ -237,14 +239,15 @@ class ClientConnection(asyncio.Protocol):
                 self._has_ping = True
                 self._listener.pinged.append(self)
             else:
-                self._listener.server.client_received(self.conn, data)
-                self._listener.heard(self.conn)
+                listener = self._listener
+                listener.server.client_received(self.conn, data, listener.clock.now_ms())
+                listener.heard(self.conn)
 
     def deliver_ping(self) -> None:
         """Pass a waiting ping to the server; it precedes all later input of this connection."""
         if self._has_ping:
             self._has_ping = False
-            self._listener.server.client_received(self.conn, _PING)
+            self._listener.server.client_received(self.conn, _PING, self._listener.clock.now_ms())
 
     def _inspect_first(self, conn: int, data: bytes) -> None:
         self._is_new = False

@@ -119,8 +119,12 @@ class GroupClient(Client):
     @property
     def is_idle(self) -> bool:
         """Whether a read can be answered on arrival, without a look at its path."""
-        is_busy = self.outstanding_bytes > 0 or self.full or self.is_fresh or self._work.left <= 0
+        is_busy = self.outstanding_bytes > 0 or self.full or self._work.left <= 0
         return not is_busy and self.session is not None and not self._waits.has_locks
+
+    def ends_with_a_barrier(self) -> bool:
+        """Never: a later write must wait until the reads ahead of it can see all locks."""
+        return False
 
     def advance(self, handler: RequestHandler) -> None:
         """As a plain client, but stop at a read that waits."""
@@ -137,7 +141,7 @@ class GroupClient(Client):
 
     def _admit(self, kind: FrameKind, frames: bytes, handler: RequestHandler) -> bool:
         if kind is _READ:
-            is_next = not (self.pending or self.is_fresh or self.full)
+            is_next = not (self.pending or self.full or self.needs_barrier(frames))
             if is_next and self._waits.keeps_waiting(self, frames):
                 self.pending.append((Due.ANSWER, kind, frames, 0))
                 self.reads += 1

@@ -205,6 +205,9 @@ def log_fields(replica: ReplicaStatistics, zxid: int) -> dict[str, Any]:
             {"role": role, "cause": cause, "count": count}
             for (role, cause), count in sorted(engine.role_changes.items())
         ],
+        "read_leases": engine.leases.obtained,
+        "read_leases_refused": engine.leases.refused,
+        "commits_delayed": engine.leases.delayed_commits,
         "snapshot_running": replica.snapshot_running,
         "snapshots_saved": replica.snapshots_saved,
         "snapshots_installed": replica.snapshots_installed,

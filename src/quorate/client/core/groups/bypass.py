@@ -18,6 +18,7 @@ from quorate.client.core.groups.sessions import Sessions
 from quorate.client.core.recipes.participant import Participant
 from quorate.client.core.requests import Kind, Request
 from quorate.client.core.session import SessionCore
+from quorate.protocol.extensions import Reads
 from quorate.protocol.zookeeper import OpCode
 
 _WRITE: Final = Kind.WRITE
@@ -63,6 +64,8 @@ class Bypass:
 
     def needs_sync(self, core: SessionCore) -> bool:
         """Whether another session may have heard something since this one's last sync."""
+        if core.traffic.reads is Reads.FRESH:
+            return False
         return not self._used <= {core} or self._sessions.by_core[core].needs_sync()
 
     def may_have_lost_a_hold(self, core: SessionCore, now_ms: int) -> bool:

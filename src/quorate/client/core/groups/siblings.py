@@ -16,20 +16,17 @@ from quorate.client.core.frames import Frames
 from quorate.client.core.groups.hold_leases import HoldLeases
 from quorate.client.core.groups.procedure import Role
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.requests import Kind, Request, claim, internal, sync
+from quorate.client.core.requests import Kind, Request, claim, internal
 from quorate.client.core.session import SessionCore
-from quorate.client.core.traffic import Reconnect
 from quorate.client.errors import ClientClosed
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
 from quorate.protocol.directory import NOWHERE, Directory, merged
+from quorate.protocol.extensions import Reads
 from quorate.protocol.groups import TRANSACTION_AGE_MS_MAX
 from quorate.protocol.jute import INT
 from quorate.protocol.shards import ROOT_GROUP, Layout
 from quorate.protocol.zookeeper import OpCode, Xid
-
-SYNC_PATH: Final = b"/zookeeper"
-"""The path used for ``sync`` requests, because it exists in every group."""
 
 BLOCKED_MS: Final = 2 * TRANSACTION_AGE_MS_MAX
 """A request blocked for longer by a transaction's lock is waiting for a group that is down."""
@@ -277,7 +274,9 @@ class Sibling:
         self._siblings.milestones += self.role is Role.COMMIT
 
     def needs_sync(self) -> bool:
-        """Whether another session has received a reply or event since this one's last sync."""
+        """Whether reads may be stale, and another session was answered since this one's sync."""
+        if self._core.traffic.reads is Reads.FRESH:
+            return False
         return self._siblings.receipts - self._own_receipts != self._synced_receipts
 
     def before_read(self, request: Request[Any]) -> None:
@@ -285,16 +284,11 @@ class Sibling:
         if request.kind is _READ and self.needs_sync() and request.opcode != _CLAIM:
             self._synced_receipts = self._siblings.receipts - self._own_receipts
             if request.opcode != _SYNC:
-                self._core.traffic.send(internal(sync(SYNC_PATH, ""), _require_synced))
+                self._core.traffic.sync()
 
     def on_disconnect(self) -> None:
         """Force a sync before the next read, since the last one may not have reached the node."""
         self._synced_receipts, self._declaring = -1, 0
-
-
-def _require_synced(error: QuorateError | None) -> None:
-    if error is not None:  # the read behind it may be stale
-        raise Reconnect(str(error), retry_same_node=False)
 
 
 def nodes_in(servers: str) -> tuple[Endpoint, ...]:

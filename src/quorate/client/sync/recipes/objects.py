@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
-from quorate.client.config.address import Duration, encode_path
+from quorate.client.config.address import Duration, encode_path, is_local
 from quorate.client.core import requests
 from quorate.client.core.guard import withdraw
 from quorate.client.core.put_off import PAUSE_MIN_MS, next_pause_ms
@@ -56,13 +56,11 @@ class ObjectLink:
         acl: Sequence[AclEntry] = OPEN_ACL,
         timeout_ms: Duration | None = None,
     ) -> None:
-        if reads not in ("linearizable", "local"):
-            raise UsageError(f'reads is "linearizable" or "local", not {reads!r}')
         engine.due(timeout_ms)  # refuses a wrong value now
         self.path, self.has_session_leases, self.is_lock = path, False, False
         self._client, self._engine, self._root = client, engine, root
         self._wire_path = encode_path(path, root)
-        self._is_local, self._timeout_ms = reads == "local", timeout_ms
+        self._is_local, self._timeout_ms = is_local(reads), timeout_ms
         self._acl = acl
         self._wire_acl = b"" if acl is OPEN_ACL else requests.encode_acl(acl)
         self._answer_bytes = 0  # a decaying maximum, for flow control

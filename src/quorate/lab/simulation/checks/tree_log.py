@@ -125,10 +125,10 @@ class ObservedServer:
         self._activity.tick(now_ms)
         self._server.tick(now_ms, wall_ms)
 
-    def client_received(self, connection: int, data: bytes) -> None:
+    def client_received(self, connection: int, data: bytes, clock_ms: int) -> None:
         """Record activity of the connection's session."""
         self._activity.hear(self._log.session_of.get(connection, 0))
-        self._server.client_received(connection, data)
+        self._server.client_received(connection, data, clock_ms)
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
         """Record the session activity that a peer reports."""

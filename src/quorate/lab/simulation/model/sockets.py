@@ -186,7 +186,7 @@ class Socket:
 
     def _read(self, data: bytes, core: Any) -> None:
         self._owner.heard_us = self._world.now_us  # later than the arrival if the node was paused
-        core.client_received(self.number, data)
+        core.client_received(self.number, data, self.host.clock.now_ms())
 
     def _end_at_node(self, *, in_order: bool) -> None:
         if self._accepted.pop(self.number, None):
