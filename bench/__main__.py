@@ -39,7 +39,7 @@ COMMANDS = {
     "user-classes": "90 s      the rate of a user's class in a runner, against another checkout",
     "idle": "4 min     CPU of 1,000 idle jobs, caches or merging values; of a hold in a long queue",
     "dns-departure": "30 s      how long a killed member stays in the DNS answers, against 1 s",
-    "read-modes": "2 min     what linearizable reads cost",
+    "read-modes": "10 min    what fresh reads cost readers, writers and a failover",
     "recording": "80 s      what --record costs, and whether its replay has the node's digest",
     "server-cpu": "10 s      CPU of a write on three nodes, and in which functions",
     "load-cost": "3 s       CPU of the load generator itself, against its limit",

@@ -31,7 +31,8 @@ STEADY_SECONDS = 1.0
 class Writers:
     """A client for each node, and when a write was answered last on any of them."""
 
-    def __init__(self, system: System) -> None:
+    def __init__(self, system: System, pause_seconds: float = 0.0) -> None:
+        self._pause_seconds = pause_seconds
         self._connect = CONNECT[system.protocol]
         self._lock = threading.Lock()
         self._stop = threading.Event()
@@ -50,6 +51,8 @@ class Writers:
                     while not self._stop.is_set():
                         write()
                         self._answered()
+                        if self._pause_seconds:
+                            time.sleep(self._pause_seconds)
                 finally:
                     close()
             except OSError, http.client.HTTPException:

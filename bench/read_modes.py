@@ -1,37 +1,202 @@
-"""What linearizable reads cost: the same reads with ``--reads`` local, linearizable and lease.
+"""What fresh reads cost: --reads lease and linearizable, in turns with local.
 
-Each rotation starts a fresh three-node cluster for each mode and runs every load of getData on it.
-The CPU column is of the servers alone, so it tells the modes apart on a busy machine too.
+A cluster of each mode is up, and takes each load in turn. The table has medians, and in
+parentheses the median ratio or difference to the turn of local beside it.
+
+  reads     CPU of all nodes for one getData, of a lone client or one with 64 outstanding
+  writes    the median setData of a lone client, while every node answers 1,000 reads a second
+  idle      CPU and wake-ups of all nodes without a client
+  faults    the longest gap in writes, with those readers, after kill -9 or SIGSTOP
+  distance  the median getData of a lone client, and setData, if peers are a round trip apart
 """
 
-from dataclasses import asdict
+import argparse
+import asyncio
+import signal
+import sys
+import tempfile
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from statistics import median
 
-from command_line import Progress, begin, cluster, comparison, finish
-from run_load import Load, Work, measure
+import machine
+from command_line import names, parser, positive, turns, wait_until_idle
+from leader_loss import Writers
+from report import Table
+from run_load import Load, Work, measure, running
+from systems import Quorate
 
-MODES = ("local", "linearizable", "lease")
+from support.ports import HOST, free_ports
+
+MODES = ("local", "lease", "linearizable")
+GET, SET, LONE = Work("get", "getData", "get"), Work("set", "setData"), Load(1, 1)
+Figures = Iterator[tuple[str, float]]
+
+
+class DelayedLinks:
+    """A port in front of each node's peer port, which delays what the node receives."""
+
+    def __init__(self, system: Quorate) -> None:
+        self.delay_ms = dict.fromkeys(system.numbers, 0)
+        self._loop = asyncio.new_event_loop()
+        ports = dict(zip(system.numbers, free_ports(len(system.numbers)), strict=True))
+        for number, node in system.nodes.items():
+            node.cluster = ",".join(f"{each}={HOST}:{port}" for each, port in ports.items())
+            accept = partial(self._accept, number, node.peer_port)
+            self._loop.run_until_complete(asyncio.start_server(accept, HOST, ports[number]))
+        threading.Thread(target=self._loop.run_forever, daemon=True).start()
+
+    async def _accept(self, number: int, port: int, reader, writer) -> None:
+        with suppress(OSError):
+            answers, requests = await asyncio.open_connection(HOST, port)
+            await asyncio.gather(
+                self._carry(reader, requests, number), self._carry(answers, writer)
+            )
+        writer.close()
+
+    async def _carry(self, reader, writer, to: int = 0) -> None:
+        while data := await reader.read(1 << 20):
+            self._loop.call_later(self.delay_ms.get(to, 0) / 1000, writer.write, data)
+        writer.close()
+
+
+class Stage:
+    """The cluster of one mode, and the ways to measure it."""
+
+    def __init__(self, system: Quorate, args: argparse.Namespace, *, is_far: bool) -> None:
+        self._system, self._args = system, args
+        self._links = DelayedLinks(system) if is_far else None
+        system.start()
+        measure(system, GET, Load(16, 1), 0.5)
+
+    def _places(self) -> dict[str, int]:
+        leader = self._system.leader()
+        return {"leader": leader, "follower": leader % len(self._system.numbers) + 1}
+
+    def _measure(self, work: Work, load: Load, node: int, warmup: float = 0.3):
+        target = ("-s", self._system.address(node))
+        return measure(self._system, work, load, self._args.seconds, warmup, *target)
+
+    @contextmanager
+    def _readers(self) -> Iterator[None]:
+        with ExitStack() as stack:
+            for node in self._system.numbers:
+                flags = ("-s", self._system.address(node), "-r", "1000", "-t", "60")
+                stack.enter_context(running(self._system, GET, Load(1, 64), *flags))
+            time.sleep(0.7)
+            yield
+
+    def reads(self) -> Figures:
+        for place, node in self._places().items():
+            for name, load in (("lone", LONE), ("64 at once", Load(1, 64))):
+                cpu_us = self._measure(GET, load, node).cpu_s_per_1000 * 1000
+                yield f"read at the {place}, {name}, µs of CPU", cpu_us
+
+    def writes(self) -> Figures:
+        with self._readers():
+            for place, node in self._places().items():
+                yield f"write at the {place}, ms", self._measure(SET, LONE, node).p50_ms
+
+    def idle(self) -> Figures:
+        def counts() -> tuple[float, int]:
+            pages = [Path(f"/proc/{pid}/status").read_text() for pid in self._system.pids]
+            wakes = [page.partition("\nvoluntary_ctxt_switches:")[2].split()[0] for page in pages]
+            return machine.cpu_seconds(self._system.pids), sum(map(int, wakes))
+
+        time.sleep(1.5)
+        before, seconds = counts(), 5 * self._args.seconds
+        time.sleep(seconds)
+        after = counts()
+        yield "idle, ms of CPU a second", 1000 * (after[0] - before[0]) / seconds
+        yield "idle, wake-ups a second", (after[1] - before[1]) / seconds
+
+    def faults(self) -> Figures:
+        system = self._system
+        for place, what in (("follower", signal.SIGSTOP), ("leader", signal.SIGKILL)):
+            node = self._places()[place]
+            with self._readers():
+                writers = Writers(system, pause_seconds=0.005)
+                writers.write_on()
+                writers.forget()
+                system.send(node, what)
+                time.sleep(0.1)
+                writers.write_on()
+                writers.stop()
+            yield f"{what.name} of the {place}, gap in ms", writers.gap_seconds * 1000
+            if what is signal.SIGSTOP:
+                system.send(node, signal.SIGCONT)
+            else:
+                system.processes[node].wait(30)
+                system.spawn(node)
+            system.wait_settled()
+            time.sleep(1.5)  # until it may have a lease again, and vote
+
+    def distance(self) -> Figures:
+        assert self._links is not None
+        delay_ms, places, trip_ms = self._links.delay_ms, self._places(), self._args.round_trip
+        delay_ms |= dict.fromkeys(delay_ms, trip_ms // 2)
+        for place, node in places.items():
+            yield f"all apart: read at the {place}, ms", self._measure(GET, LONE, node, 1.5).p50_ms
+        delay_ms |= dict.fromkeys(delay_ms, 0) | {places["follower"]: trip_ms}
+        with self._readers():
+            yield "one follower apart: write, ms", self._measure(SET, LONE, places["leader"]).p50_ms
+        there = self._measure(GET, LONE, places["follower"], 1.5)
+        yield "one follower apart: read there, ms", there.p50_ms
+
+
+PARTS: dict[str, Callable[[Stage], Figures]] = {
+    part.__name__: part
+    for part in (Stage.reads, Stage.writes, Stage.idle, Stage.faults, Stage.distance)
+}
+
+
+def rows_of(part: str, args: argparse.Namespace) -> Iterator[list[str]]:
+    """Start the clusters, and let them take turns."""
+    found: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    with ExitStack() as stack:
+        stages = {}
+        for mode in args.modes:
+            place = stack.enter_context(tempfile.TemporaryDirectory(dir=args.dir))
+            system = stack.enter_context(Quorate(Path(place), args.voters, ("--reads", mode)))
+            stages[mode] = Stage(system, args, is_far=part == "distance")
+        for rotation, mode in turns(args.modes, args.rotations):
+            print(f"{part}: rotation {rotation} of {args.rotations}, {mode}", file=sys.stderr)
+            for title, figure in PARTS[part](stages[mode]):
+                found[title][mode].append(figure)
+    for title, figures in found.items():
+        base, *others = (figures[mode] for mode in args.modes)
+        yield [title, f"{median(base):.3g}", *(cell(each, base, part) for each in others)]
+
+
+def cell(figures: list[float], base: list[float], part: str) -> str:
+    """A median, compared with the first mode."""
+    pairs = list(zip(figures, base, strict=True))
+    if part == "faults":
+        more = median(one - other for one, other in pairs)
+        return f"{median(figures):.3g} ({more:+.0f}; longest {max(figures):.0f})"
+    return f"{median(figures):.3g} ({median(one / other for one, other in pairs):.2f})"
 
 
 def main() -> None:
-    parser = comparison(__doc__, ("quorate",))
-    parser.add_argument("--loads", default="1x1,64x16")
-    parser.add_argument("--rotations", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=4.0)
-    args = parser.parse_args()
-    args.systems = ["quorate"]  # only it has these modes
-    loads = [Load.parse(load) for load in args.loads.split(",")]
-    results = begin(args, "reads")
-    steps = args.rotations * len(MODES) * len(loads)
-    progress = Progress(steps, steps * (args.seconds + 3))
-    for rotation in range(1, args.rotations + 1):
-        for mode in MODES if rotation % 2 else reversed(MODES):
-            with cluster("quorate", args.dir, 3, ("--reads", mode)) as system:
-                system.start()
-                for load in loads:
-                    progress.step(f"rotation {rotation}: {mode}, {load}")
-                    found = measure(system, Work("get", "getData", "get"), load, args.seconds, 1.0)
-                    facts = {"rotation": rotation, "mode": mode, "load": str(load)}
-                    memory = round(system.resident_mib())
-                    results.add(**facts, **asdict(found), memory_mib=memory)
-    progress.done()
-    finish(args, results)
+    made = parser(__doc__)
+    add = made.add_argument
+    add("--parts", type=names(PARTS), default=list(PARTS), metavar="A,B")
+    add("--modes", type=names(MODES), default=list(MODES), metavar="A,B")
+    add("--voters", type=int, choices=(3, 5), default=3)
+    add("--rotations", type=positive(int), default=5)
+    add("--seconds", type=positive(float), default=1.0, help="of each measurement")
+    add("--round-trip", type=positive(int), default=40, metavar="MS")
+    args = made.parse_args()
+    busy = wait_until_idle(must=False)
+    rows = [row for part in args.parts for row in rows_of(part, args)]
+    title = f"quorate {Quorate.version()}, {args.voters} voters, background load {busy:.0%}"
+    print(Table(title, ["", *args.modes], rows).text())
+
+
+if __name__ == "__main__":
+    main()

@@ -249,9 +249,6 @@ LAYOUTS = {
             Column("less the disk's", "own_ms", ".0f", max),
         ),
     ),
-    "reads": Layout(
-        "getData with --reads", {"load": "", "mode": ""}, LOAD_COLUMNS, ("mode", "local")
-    ),
 }
 
 

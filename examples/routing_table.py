@@ -70,7 +70,6 @@ async def main(hosts: str, file: Path) -> None:
         await operator.create(f"{ROUTES}/shop", b"web1", make_parents=True)
 
         async with quorate.connect(hosts) as client, aclosing(tables(client, file)) as router:
-            await client.sync(ROUTES)  # its node may lag behind the operator's
             print(await anext(router))
             await operator.create(f"{ROUTES}/blog", b"web2")
             print(await anext(router))

@@ -72,6 +72,10 @@ RAFT: dict[str, Any] = {
     "raft term answer": raft.TermAnswer(9, 5),
     "raft removal notice": raft.RemovalNotice(9, 77),
     "raft lease promise": raft.LeasePromise(9, 5, 500),
+    "raft promise request": raft.PromiseRequest(9, 1_000, 40),
+    "raft promised": raft.Promised(9, 1_000, 40),
+    "raft lease request": raft.LeaseRequest(9, 5, 1_000),
+    "raft lease grant": raft.LeaseGrant(9, 5, 1_000, 34, 7),
     "raft repair query": raft.RepairQuery(9, 1 << 61, 77),
     "raft repair answer": raft.RepairAnswer(9, 1 << 61, 80),
 }

@@ -23,6 +23,7 @@ HERE = Path(__file__).parent
 PROMISED = json.loads((HERE / LAST / "promises.json").read_text(encoding="utf-8"))
 REMOVED = {"--skip-calls", "assumed_sound", "behaviour"}
 """Options, settings and keys that served only releases before 0.3.0."""
+PROMISED["settings"]["reads"]["default"] = "lease"  # "local" gave wrong results; see the changelog
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.client.engine import Engine
 from quorate.objects.shipped import SharedCounter
 from quorate.objects.wire import RESULT
-from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted
+from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, Reads, encode_granted
 from quorate.protocol.handshake import encode_connected
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import REPLY_HEADER, REQUEST_HEADER, STAT, OpCode
@@ -24,7 +24,7 @@ TIMEOUT_MS = 3_600_000
 
 _STAT = STAT.pack(1 << 32, 1 << 33, 1 << 40, 1 << 40, 1_000, 0, 0, 0, len(VALUE), 0, 1 << 32)
 _BODIES = {
-    OpCode.NEGOTIATE: encode_granted(Granted(0, 1 << 20, 1 << 20)),
+    OpCode.NEGOTIATE: encode_granted(Granted(0, 1 << 20, 1 << 20, reads=Reads.FRESH)),
     OpCode.GET_DATA: encode_buffer(VALUE) + _STAT,
     OpCode.SET_DATA: _STAT,
     OpCode.CALL: RESULT + b"\1",

@@ -9,7 +9,7 @@ from quorate.client.core.groups.router import Router
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.session import SessionCore
 from quorate.protocol.directory import from_settings
-from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted
+from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, Reads, encode_granted
 from quorate.protocol.handshake import encode_connected, parse_connect
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import LAYOUT_EVENT, Layout, encode_layout, first_map
@@ -81,7 +81,9 @@ class Line:
                 self.asked = [asked for asked in self.asked if asked.opcode != OpCode.PING]
                 self.send(encode_reply(Xid.PING, self.zxid))
             elif self.asked[0].opcode == OpCode.NEGOTIATE:
-                self.answer(encode_granted(Granted(0, 1 << 20, 1 << 20, self.layout)))
+                self.answer(
+                    encode_granted(Granted(0, 1 << 20, 1 << 20, self.layout, reads=Reads.LOCAL))
+                )
             elif self.asked[0].opcode == OpCode.CLAIM and self.asked[0].body.endswith(bytes(4)):
                 self.answer()
             else:

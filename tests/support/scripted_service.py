@@ -38,7 +38,7 @@ class Story:
 
     def __init__(self, **settings):
         self.now_ms = 1_000
-        options = {"timeout_ms": 9_000, "exactly_once": False, **settings}
+        options = {"timeout_ms": 9_000, "exactly_once": False, "reads_locally": True, **settings}
         self.core = SessionCore(
             SessionSettings(ENDPOINTS, **options), random.Random(4), self.now_ms
         )

@@ -5,7 +5,7 @@ field that it ignores: the password of a handshake for a new session. The node a
 password that has a fixed prefix, which marks every later handshake of that session too.
 
     negotiate   int 0 | string clientHost | int clientPort | string nodeHost | int nodePort
-                | boolean routes | int hangupTimeout | boolean readsLocally
+                | boolean routes | int hangupTimeout | boolean readsLocally, if true
     reply       int hangupTimeout | long requestMax | long replyMax
                 | layout, or on a single cluster int 0 | byte flags
 
@@ -140,7 +140,7 @@ def encode_negotiate(
 ) -> bytes:
     """The body of a ``negotiate`` request."""
     ends = [encode_buffer(host.encode()) + INT.pack(port) for host, port in (client, node)]
-    rest = bytes([routes]) + INT.pack(hangup_timeout_ms) + bytes([reads_locally])
+    rest = bytes([routes]) + INT.pack(hangup_timeout_ms) + (b"\1" if reads_locally else b"")
     return INT.pack(0) + b"".join(ends) + rest
 
 

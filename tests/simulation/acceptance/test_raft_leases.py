@@ -112,6 +112,7 @@ def counts(cluster: RaftCluster, node: int = 1):
 
 
 def test_ra_8_every_member_reads_without_a_message() -> None:
+    """The leader, followers and a learner, once they have a lease."""
     cluster = led_by_1(voters=5, learners=1)
     for node in cluster.nodes:
         cluster.get_lease(node)
@@ -124,6 +125,7 @@ def test_ra_8_every_member_reads_without_a_message() -> None:
 @pytest.mark.parametrize("voters", [3, 5])
 @pytest.mark.parametrize("node", [1, 2])
 def test_frequent_reads_keep_the_lease(voters: int, node: int) -> None:
+    """It is renewed before it ends, so no read waits."""
     cluster = led_by_1(voters, promise_ms=40)
     cluster.get_lease(node)
     for _ in range(200):
@@ -135,6 +137,7 @@ def test_frequent_reads_keep_the_lease(voters: int, node: int) -> None:
 
 @pytest.mark.parametrize("node", [1, 2])
 def test_ra_8_a_node_that_is_cut_off_answers_until_its_lease_ends(node: int) -> None:
+    """And not a millisecond longer."""
     cluster = held_by(node)
     until_ms = cluster.now_ms + LEASE_MS
     cluster.isolate()
@@ -144,6 +147,7 @@ def test_ra_8_a_node_that_is_cut_off_answers_until_its_lease_ends(node: int) -> 
 
 
 def test_nothing_is_promised_for_rare_reads() -> None:
+    """So they do not lengthen a failover."""
     cluster = led_by_1()
     for _ in range(3):
         read(cluster, 1)
@@ -153,6 +157,7 @@ def test_nothing_is_promised_for_rare_reads() -> None:
 
 
 def test_no_lease_is_asked_for_before_the_feature_level_allows_it() -> None:
+    """A node of 0.3.0 would close the link."""
     cluster = led_by_1()
     for node in cluster.nodes.values():
         node.state.may_ask_for_leases = False
@@ -175,6 +180,7 @@ def test_a_leader_and_one_follower_of_three_need_no_round() -> None:
 
 
 def test_a_sole_voter_needs_no_clock() -> None:
+    """Its reads are current in every mode."""
     cluster = RaftCluster(1)
     cluster.run(100)
     assert cluster.nodes[1].engine.leased_index(1 << 50) == cluster.nodes[1].state.commit_index
@@ -203,6 +209,7 @@ def test_nodes_without_leases_promise_and_grant_nothing() -> None:
 
 @pytest.mark.parametrize("reader", [1, 2])
 def test_a_dead_leader_costs_one_short_promise_more(reader: int) -> None:
+    """The voters wait for it, although they know that the leader is gone."""
     cluster = led_by_1(voters=5, promise_ms=40)
     cluster.get_lease(reader)
     cluster.crash(1)
@@ -213,6 +220,7 @@ def test_a_dead_leader_costs_one_short_promise_more(reader: int) -> None:
 
 
 def test_a_silent_holder_delays_writes_once() -> None:
+    """It gets no further lease, and the leader counts both."""
     cluster = led_by_1(promise_ms=40)
     cluster.get_lease(2)
     cluster.drop_if = lambda letter: letter.sender == 2 and isinstance(letter.message, AppendReply)
@@ -245,11 +253,13 @@ def run_far(cluster: RaftCluster, far: set[int], readers: list[int]) -> dict[int
 
 @pytest.mark.parametrize("voters", [3, 5])
 def test_leases_grow_with_the_distance_between_all_nodes(voters: int) -> None:
+    """With round trips of 80 ms, no read needs a message."""
     cluster = led_by_1(voters, promise_ms=40)
     assert run_far(cluster, set(cluster.nodes), [1, 2]) == {1: 1.0, 2: 1.0}
 
 
 def test_one_distant_follower_gets_no_lease_and_so_delays_no_write() -> None:
+    """Its reads ask the leader."""
     cluster = led_by_1(promise_ms=40)
     assert run_far(cluster, {3}, [1, 2, 3]) == {1: 1.0, 2: 1.0, 3: 0.0}
     assert list(cluster.nodes[1].state.leading.leases.holders) == [2]
@@ -269,6 +279,7 @@ def test_the_leader_is_paused() -> None:
 
 @catches("leases-from-the-echo", match=STALE)
 def test_promises_come_late() -> None:
+    """The lease is as old as the request."""
     cluster = led_by_1()
     cluster.drop_if = lambda letter: isinstance(letter.message, Promised)
     for _ in range(2):
@@ -284,6 +295,7 @@ def test_promises_come_late() -> None:
 
 @catches("keeps-leases-across-a-hand-over", match=STALE)
 def test_the_leader_hears_nothing_of_its_successor() -> None:
+    """It has given up its lease before the transfer."""
     cluster = held_by(1)
     cluster.transfer(1, 2)
     cluster.drop_if = lambda letter: letter.to == 1
@@ -314,6 +326,7 @@ def test_an_order_to_campaign_is_held_up(reader: int) -> None:
 
 @catches("hints-end-promises", match=STALE)
 def test_the_connections_of_a_living_leader_close() -> None:
+    """The voters keep their promises."""
     cluster = held_by(1)
     cluster.isolate([1], [2, 3])
     for node in (2, 3):
@@ -333,6 +346,7 @@ def promised_only_by_2() -> RaftCluster:
 
 @catches("voters-start-without-a-promise", match=STALE)
 def test_a_voter_restarts() -> None:
+    """It keeps the promise of its earlier life."""
     cluster = promised_only_by_2()
     cluster.crash(2)
     cluster.start(2)
@@ -342,6 +356,7 @@ def test_a_voter_restarts() -> None:
 
 @catches("candidates-are-not-bound", match=STALE)
 def test_the_voter_that_promised_wants_to_lead() -> None:
+    """Its own vote is bound too."""
     cluster = promised_only_by_2()
     cluster.nodes[2].state.timer.deadline_ms = cluster.now_ms
     write_elsewhere_and_read(cluster, 1)
@@ -349,6 +364,7 @@ def test_the_voter_that_promised_wants_to_lead() -> None:
 
 @catches("promises-from-the-last-tick", match=STALE)
 def test_a_voter_promises_after_a_pause() -> None:
+    """The promise does not count from its last tick."""
     cluster = led_by_1()
     cluster.isolate([1, 2], [3])
     cluster.run(700)
@@ -373,6 +389,7 @@ def new_terms_end_promises(patches: Patches) -> None:
 
 @catches(new_terms_end_promises)
 def test_a_promise_binds_in_later_terms() -> None:
+    """Hearing of one does not end it."""
     cluster = promised_only_by_2()
     state = cluster.nodes[2].state
     term = state.term
@@ -386,6 +403,7 @@ def test_a_promise_binds_in_later_terms() -> None:
     rewritten(RaftState._act_on_configuration, "self.leading.leases.recount(self.quorum)", "pass")
 )
 def test_a_sole_voter_that_gets_company_needs_promises() -> None:
+    """Its lease without an end goes with the old configuration."""
     cluster = led_by_1(voters=1)
     for node in (2, 3):
         cluster.join(node)
@@ -430,6 +448,7 @@ def test_sp_8_leases_are_disjoint(is_transfer: bool) -> None:
 
 @catches("commits-without-the-holder", match=STALE)
 def test_a_holder_is_cut_off() -> None:
+    """The leader commits only after the lease."""
     cluster = held_by(2)
     cluster.isolate([1, 3], [2])
     write_elsewhere_and_read(cluster, 2)
@@ -437,6 +456,7 @@ def test_a_holder_is_cut_off() -> None:
 
 @catches("holders-read-what-they-know-committed", match=STALE)
 def test_a_holder_misses_the_commit() -> None:
+    """Its reads wait for what it has acknowledged."""
     cluster = held_by(2)
     cluster.drop_if = lambda letter: letter.to == 2 and isinstance(letter.message, Heartbeat)
     write_elsewhere_and_read(cluster, 2, ms=100)
@@ -444,6 +464,7 @@ def test_a_holder_misses_the_commit() -> None:
 
 @catches("holders-trust-the-last-tick", match=STALE)
 def test_a_holder_is_paused() -> None:
+    """A read that comes before its next tick finds the lease over."""
     cluster = held_by(2)
     cluster.isolate([1, 3], [2])
     cluster.advance(PROMISE_MS + 20, only=[1, 3])
@@ -452,6 +473,7 @@ def test_a_holder_is_paused() -> None:
 
 @catches("leases-from-the-grant", match=STALE)
 def test_a_grant_comes_late() -> None:
+    """The lease is as old as the request."""
     cluster = led_by_1()
     cluster.drop_if = lambda letter: isinstance(letter.message, LeaseGrant)
     for _ in range(2):
@@ -466,6 +488,7 @@ def test_a_grant_comes_late() -> None:
 
 @catches("transfers-while-followers-hold-leases", match=STALE)
 def test_leadership_is_transferred() -> None:
+    """The successor knows nothing of the holder, so the transfer waits."""
     cluster = held_by(2)
     cluster.isolate([1, 3], [2])
     cluster.transfer(1, 3)
@@ -475,6 +498,7 @@ def test_leadership_is_transferred() -> None:
 
 @catches("grants-without-a-promise", match=STALE)
 def test_the_leader_is_deposed() -> None:
+    """It keeps the promise that it gave with the grant."""
     cluster = held_by(2)
     cluster.isolate([1, 3], [2])
     for node, sender in (1, 3), (3, 1):
@@ -484,6 +508,7 @@ def test_the_leader_is_deposed() -> None:
 
 @catches("voters-start-without-a-promise", match=STALE)
 def test_the_leader_restarts() -> None:
+    """It has forgotten the holder, so it waits."""
     cluster = held_by(2)
     cluster.isolate([1, 3], [2])
     cluster.crash(1)
@@ -494,6 +519,7 @@ def test_the_leader_restarts() -> None:
 
 @catches("the-only-voter-starts-without-a-promise", match=STALE)
 def test_the_only_voter_restarts() -> None:
+    """It waits for the lease of its learner."""
     cluster = held_by(2, voters=1, learners=1)
     cluster.isolate([1], [2])
     cluster.crash(1)
@@ -503,6 +529,7 @@ def test_the_only_voter_restarts() -> None:
 
 @catches(rewritten(leases.grant, "state.log.last_index", "state.commit_index"), match=STALE)
 def test_a_holder_has_acknowledged_in_an_earlier_life() -> None:
+    """The floor of the grant covers that entry."""
     cluster = led_by_1(voters=5)
     cluster.drop_if = lambda letter: letter.sender > 2 and isinstance(letter.message, AppendReply)
     cluster.propose(1, "b")
@@ -520,6 +547,7 @@ def test_a_holder_has_acknowledged_in_an_earlier_life() -> None:
 
 @catches("holders-keep-leases-across-configurations", match=STALE)
 def test_the_voters_are_replaced() -> None:
+    """The holder drops its lease, on which the new voters have promised nothing."""
     cluster = held_by(2)
     for node in 4, 5:
         cluster.join(node)
@@ -541,6 +569,7 @@ def test_the_voters_are_replaced() -> None:
 
 @catches("releases-uncommitted-barriers")
 def test_a_read_fails_if_its_barrier_may_be_replaced() -> None:
+    """The replica then asks the next leader."""
     cluster = held_by(2, voters=5)
     cluster.isolate([1, 2], [3, 4, 5])
     cluster.propose(1, "lost", "lost", "lost")
@@ -551,6 +580,7 @@ def test_a_read_fails_if_its_barrier_may_be_replaced() -> None:
 
 
 def test_a_holder_asks_a_leader_that_cannot_commit() -> None:
+    """Reads go on while writes cannot."""
     cluster = held_by(2, voters=5)
     cluster.drop_if = lambda letter: letter.sender > 2 and isinstance(letter.message, AppendReply)
     cluster.propose(1, "stuck")
@@ -562,6 +592,7 @@ def test_a_holder_asks_a_leader_that_cannot_commit() -> None:
 
 @catches("any-two-nodes-are-a-quorum", match=STALE)
 def test_a_minority_asks_its_old_leader() -> None:
+    """Two of five are no quorum."""
     cluster = led_by_1(voters=5)
     cluster.isolate([1, 2], [3, 4, 5])
     cluster.tell_closed(1, only=[3, 4, 5])

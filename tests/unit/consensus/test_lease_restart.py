@@ -43,6 +43,7 @@ def test_a_node_that_was_always_alone_waits_for_nothing() -> None:
 
 
 def test_a_lone_node_does_not_wait_after_a_snapshot() -> None:
+    """No other node can hold a lease."""
     cluster = RaftCluster(1, settings=LEASES)
     wait_ms(cluster)
     cluster.propose(1, "a")
@@ -52,6 +53,7 @@ def test_a_lone_node_does_not_wait_after_a_snapshot() -> None:
 
 @pytest.mark.parametrize(("settings", "expected_ms"), [(LEASES, TIMEOUT_MS), (None, 0)])
 def test_a_sole_voter_with_a_learner_waits_if_it_grants_leases(settings, expected_ms) -> None:
+    """The learner may hold one."""
     cluster = RaftCluster(1, learners=1, settings=settings)
     assert wait_ms(cluster) == 10, "it has never had a term"
     assert expected_ms <= restart(cluster) <= expected_ms + 50
@@ -76,6 +78,7 @@ SNAPSHOT = SnapshotMeta(3, 1, ALONE.encode())
 def test_a_node_that_was_left_alone_waits_until_a_snapshot_covers_that(
     entries: list[Entry], snapshot: SnapshotMeta | None, expected: bool
 ) -> None:
+    """A damaged log proves nothing."""
     recovered = Recovered(encode_hard_state(1, 1), snapshot, entries)
     start = partial(
         RaftState, node_id=1, configuration=BOTH, settings=LEASES, draw=lambda _: 0, now_ms=0

@@ -8,6 +8,7 @@ from quorate.consensus.raft.leases import ROUNDING_MS, lease_ms
 
 
 def test_a_shorter_promise_does_not_shorten_an_earlier_one():
+    """Leaders ask for different lengths."""
     promise = Promise(100, 0)
     promise.give(100)
     promise.tick(0)

@@ -4,6 +4,7 @@ import asyncio
 import socket
 import struct
 import sys
+from unittest.mock import ANY
 
 import pytest
 
@@ -37,7 +38,7 @@ def test_events_and_answers() -> None:
             client_port = writer.get_extra_info("sockname")[1]
         assert server.events == [
             ("client_opened", 1, "127.0.0.1", client_port, ("127.0.0.1", port)),
-            ("client_received", 1, b"hello"),
+            ("client_received", 1, b"hello", ANY),
             ("client_closed", 1, True),
         ]
         assert len(wakes) == 4  # the end of the client's output woke, too

@@ -132,8 +132,8 @@ def test_a_single_node_is_a_cluster_of_one() -> None:
 
 
 def test_how_to_read_and_how_far_clocks_may_drift() -> None:
-    """Reads are local unless asked otherwise; a drift bound is rounded to the safe side."""
-    assert load_settings(FLAGS, {}).reads == "local"
+    """Reads use leases unless asked otherwise; a drift bound is rounded to the safe side."""
+    assert load_settings(FLAGS, {}).reads == "lease"
     environ = {"QUORATE_READS": "Lease", "QUORATE_CLOCK_DRIFT_BOUND": "1.234"}
     settings = load_settings(FLAGS, environ)
     assert (settings.reads, settings.clock_drift_percent) == ("lease", 124)

@@ -7,7 +7,7 @@ import logging
 import socket
 import ssl
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import ANY, Mock
 
 import pytest
 
@@ -77,7 +77,7 @@ def test_bytes_pass_both_ways_whole_and_in_order(
             writer.write(big)
             received = listener.server.named("client_received")
             heard = lambda: b"".join(e[2] for e in listener.server.named("client_received"))
-            assert received[0] == ("client_received", 1, b"hello")
+            assert received[0] == ("client_received", 1, b"hello", ANY)
             await eventually(lambda: len(heard()) == 5 + len(big))
             assert heard() == b"hello" + big
             listener.clients.write(1, b"first ")

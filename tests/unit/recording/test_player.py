@@ -69,7 +69,7 @@ class Recorded:
 
     def send(self, *chunks):
         for chunk in chunks:
-            self.server.client_received(1, chunk)
+            self.server.client_received(1, chunk, 0)
             self.checkpoint()
         return self.settle()
 
@@ -219,7 +219,7 @@ def test_credentials_that_wait_unparsed_are_left_out():
     node.send(HANDSHAKE)
     (client,) = node.server.service.connections.clients.values()
     for chunk in (login + login[:6], login[6:] + login):
-        node.server.client_received(client.number, chunk)
+        node.server.client_received(client.number, chunk, 0)
     assert client.unparsed
     image = []
     node.source.write_checkpoint(image.append)

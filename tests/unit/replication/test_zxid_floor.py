@@ -44,7 +44,7 @@ def resumes(trio: Trio, server: CoordinationServer, session_id: int, seen: int) 
     password = server.service.tree.sessions[session_id].password
     server.client_opened(number, "127.0.0.1")
     server.client_received(
-        number, struct.pack(">iiqiqi", 44, 0, seen, 30_000, session_id, 16) + password
+        number, struct.pack(">iiqiqi", 44, 0, seen, 30_000, session_id, 16) + password, trio.now_ms
     )
     if server.service.connections.has_output:
         trio.watch(server.take())

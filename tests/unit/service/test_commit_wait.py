@@ -46,10 +46,10 @@ def test_only_the_answer_to_a_cut_leaves_during_its_wait():
     trio.ask((second, watcher), wire.get(OpCode.EXISTS, b"/a", watch=True))
     turns.clear()
     requests = [wire.create(b"/b", b""), cut_request(1, 7), wire.create(b"/a", b"")]
-    first.client_received(cutter, b"".join(part.frame(n) for n, part in enumerate(requests, 1)))
+    first.client_received(cutter, b"".join(part.frame(n) for n, part in enumerate(requests, 1)), 0)
     trio.settle()
     third.client_opened(99, "127.0.0.1")
-    third.client_received(99, HANDSHAKE)
+    third.client_received(99, HANDSHAKE, 0)
     trio.settle()  # its entry also tells the followers of the commit
     trio.ask((second, watcher), wire.get(OpCode.GET_DATA, b"/a", watch=False))
     assert [xids_in(turns, each) for each in (cutter, watcher, 99)] == [[1, 2], [], []]

@@ -55,12 +55,12 @@ def test_held_writes_count(frames, ahead):
     clients = trio.connect(120)
     costly = frames.children(1, b"/" + b"x" * 2_500)
     for server, connection in trio.clients.values():
-        server.client_received(connection, frames.get(1, b"/") * 5_000)  # spends the turn
+        server.client_received(connection, frames.get(1, b"/") * 5_000, 0)  # spends the turn
     for server, connection in clients:
-        server.client_received(connection, frames.sync(1) if ahead == "sync" else costly)
+        server.client_received(connection, frames.sync(1) if ahead == "sync" else costly, 0)
         for xid in range(2, 8):
             create = frames.create(xid, b"/%d-%d" % (connection, xid), bytes(1_400))
-            server.client_received(connection, create)
+            server.client_received(connection, create, 0)
     trio.pass_ms(1_000)
     assert 0.98 * CAP < trio.size <= 1.03 * CAP
 
@@ -77,7 +77,7 @@ def test_writes_on_their_way_from_all_nodes_count(size):
     for node, (server, connection) in trio.clients.items():
         for xid in range(1, 2 + CAP // (size + 600)):
             create = wire.create(b"/%d-%d" % (node, xid), bytes(size))
-            server.client_received(connection, create.frame(xid))
+            server.client_received(connection, create.frame(xid), 0)
     trio.pass_ms(1_000)
     assert 0.98 * CAP < trio.size <= CAP + 2 * (size + 700)
     assert all(trio.health("writes_over_data_max"))
@@ -87,7 +87,7 @@ def test_a_single_write_may_take_more_than_its_nodes_share():
     """It fits, so it neither waits nor is refused."""
     trio = Capped()
     server, connection = trio.clients[2]
-    server.client_received(connection, wire.create(b"/a", bytes(CAP * 9 // 10)).frame(1))
+    server.client_received(connection, wire.create(b"/a", bytes(CAP * 9 // 10)).frame(1), 0)
     assert not server.service.data_cap.waiting
     trio.pass_ms(40)
     assert trio.size > CAP * 9 // 10
@@ -315,7 +315,9 @@ def test_writes_of_clients_that_hang_up_still_count():
     clients = [each for each in trio.connect(12) if each[0] is trio.servers[2]]
     trio.pass_ms(100)
     for server, number in clients:
-        server.client_received(number, wire.create(b"/%d" % number, bytes(CAP * 4 // 5)).frame(1))
+        server.client_received(
+            number, wire.create(b"/%d" % number, bytes(CAP * 4 // 5)).frame(1), 0
+        )
         server.client_closed(number)
     trio.pass_ms(200)
     assert CAP // 2 < trio.size <= CAP
@@ -328,9 +330,9 @@ def test_a_steady_writer_does_not_starve_a_write_that_waits():
     trio.pass_ms(100)
     assert trio.send(wire.create(b"/x", b"0"), wire.create(b"/a", bytes(CAP * 2 // 5))) == [0, 0]
     for tick in range(10):
-        server.client_received(steady, wire.set_data(b"/x", b"1").frame(tick + 3))
+        server.client_received(steady, wire.set_data(b"/x", b"1").frame(tick + 3), 0)
         if not tick:
-            server.client_received(other, wire.create(b"/b", bytes(CAP * 2 // 5)).frame(1))
+            server.client_received(other, wire.create(b"/b", bytes(CAP * 2 // 5)).frame(1), 0)
         trio.pass_ms(20)
     znodes = server.service.tree.znodes
     assert b"/b" in znodes
@@ -366,6 +368,6 @@ def test_a_write_right_behind_its_login_keeps_the_cap():
     server, connection = trio.clients[2]
     frames = wire.auth("digest", b"a:pw-a").frame(-4) + wire.create(b"/locks/x").frame(1)
     trio.output = b""
-    server.client_received(connection, frames)
+    server.client_received(connection, frames, 0)
     trio.pass_ms(600)
     assert wire.decode_reply(trio.output[20:]).error == FULL

@@ -61,16 +61,30 @@ def test_reads_that_come_while_rounds_are_out_share_the_next_one(cluster, frames
     assert xids(client.replies()) == list(range(1, 30))
 
 
+def test_a_write_is_the_barrier_of_the_reads_that_came_with_it(cluster, frames):
+    """It enters the log after they arrived. That spares a contender's listing a round trip."""
+    client = cluster.connected()
+    client.send(frames.create(1, b"/a", b"0") + frames.get(2, b"/a") + frames.sync(3))
+    assert not cluster.service().barriers.is_due
+    cluster.run()
+    assert xids(client.replies()) == [1, 2, 3]
+
+
+def test_a_current_node_answers_reads_and_syncs_on_arrival(cluster, frames):
+    """The lease counts for that chunk alone."""
+    client, service = cluster.connected(), cluster.service()
+    service.client_received(client.number, frames.sync(1) + frames.get(2, b"/"), 0, is_current=True)
+    client.send(frames.get(3, b"/"))
+    cluster.flush()
+    assert xids(client.replies()) == [1, 2]
+
+
 def test_zk_3_a_read_between_two_writes_sees_exactly_the_first(cluster, frames):
     """Order of one client: a pipelined write neither waits for the read nor shows in it."""
     client = cluster.connected()
-    client.send(
-        frames.create(1, b"/a", b"0")
-        + frames.set(2, b"/a", b"1")
-        + frames.get(3, b"/a")
-        + frames.set(4, b"/a", b"2")
-        + frames.get(5, b"/a")
-    )
+    client.send(frames.create(1, b"/a", b"0") + frames.set(2, b"/a", b"1"))
+    client.send(frames.get(3, b"/a") + frames.set(4, b"/a", b"2"))
+    client.send(frames.get(5, b"/a"))
     cluster.gather()
     cluster.commit()  # the read barrier is still out: the write is the read barrier
     cluster.flush()
@@ -177,7 +191,7 @@ def test_zk_3_any_pipeline_is_answered_in_order_with_what_was_written_before(
 
 def test_a_service_that_forgets_read_barriers_is_noticed(cluster, frames, monkeypatch):
     """Mutant: a read that is answered where it arrives is answered before its read barrier."""
-    monkeypatch.setattr(Client, "is_idle", property(lambda self: self.session is not None))
+    monkeypatch.setattr(Client, "needs_barrier", lambda *_: False)
     client = cluster.connected()
     client.send(frames.get(1, b"/zookeeper"))
     cluster.flush()

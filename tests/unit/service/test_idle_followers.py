@@ -55,7 +55,7 @@ def test_a_follower_with_a_client_learns_of_every_commit_at_once(writing: Writin
     """From the one that opens the session, and however long that client only reads."""
     follower = writing.trio.servers[2]
     follower.client_opened(9, "127.0.0.1")
-    follower.client_received(9, HANDSHAKE)
+    follower.client_received(9, HANDSHAKE, 0)
     for _ in range(2):
         writing.trio.settle()
     assert len(follower.service.tree.sessions) == 2

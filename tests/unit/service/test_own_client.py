@@ -2,7 +2,13 @@
 
 import pytest
 
-from quorate.protocol.extensions import OWN_CLIENT, encode_negotiate, is_own_session, parse_granted
+from quorate.protocol.extensions import (
+    OWN_CLIENT,
+    Reads,
+    encode_negotiate,
+    is_own_session,
+    parse_granted,
+)
 from quorate.protocol.zookeeper import OpCode, encode_request
 from quorate.service.service import ClientService
 from quorate.service.sessions.expiry import SessionExpiry
@@ -58,7 +64,7 @@ def test_only_the_own_client_gets_a_short_session(make_cluster, password, grante
 def test_the_client_learns_the_limits(make_cluster):
     """Also if it wants no hang-up timeout."""
     client = make_cluster(frame_bytes_max=3 << 20, reply_bytes_max=5 << 30).connected()
-    assert negotiate(client, 0) == (0, 3 << 20, 5 << 30, None, True)
+    assert negotiate(client, 0) == (0, 3 << 20, 5 << 30, None, True, Reads.LOCAL)
 
 
 @pytest.mark.parametrize(

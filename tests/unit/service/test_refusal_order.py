@@ -47,7 +47,7 @@ def test_a_retry_behind_the_handshake_gets_the_first_reply(is_applied):
     trio.servers[3].service.data_cap.bytes_max = 1
     trio.servers[3]._update_cap = lambda: None
     server, connection = trio.clients[2]
-    server.client_received(connection, write.frame(1))
+    server.client_received(connection, write.frame(1), 0)
     if is_applied:
         trio.settle()
     *_, code = trio.resume(write, node=3)

@@ -12,7 +12,7 @@ A write that the service puts off is sent again, and so is all behind it (``put_
 Invariants:
     * writes take effect in the order in which they were submitted; a read sees all writes before
       it (and later ones only if it had to be sent again)
-    * unless local reads were asked for, a read sees all writes that were acknowledged before it
+    * unless local reads were asked for, a caller's read sees all writes acknowledged before it
     * only users' commands are in flight behind a user's command, and no write behind an unnumbered
       command: the service cannot keep others from overtaking it
     * a guarded write is first sent only while none of its holds is lost (``guard.py``)
@@ -351,8 +351,12 @@ class Traffic:
             queue.popleft()
 
     def _before_read(self, request: Request[Any], may_be_stale: bool) -> bool:
-        """Send a sync if this request needs one; return whether later reads may still be stale."""
-        if may_be_stale and request.opcode in _FRESH_READS:
+        """Send a sync if this request needs one; return whether later reads may still be stale.
+
+        Participants send their own syncs. A router's procedures read for callers.
+        """
+        is_for_a_caller = request.origin is _CALLER or self.hooks is not None
+        if may_be_stale and is_for_a_caller and request.opcode in _FRESH_READS:
             self.sync()
             return False
         if self.hooks is not None:

@@ -22,7 +22,7 @@ from quorate.consensus.study.messages import Abstain, Canvass, Fetch, Fetched
 from quorate.errors import RemoteProtocolError
 
 _NUMBER_BYTES = 8
-_RAFT_KINDS = (*range(5, 14), 15, 40, 41)
+_RAFT_KINDS = (*range(5, 14), 15, 40, 41, 60, 61)
 """The messages of Raft that these engines use too: not its votes, appends or removal notices."""
 
 
