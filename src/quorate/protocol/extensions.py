@@ -9,7 +9,8 @@ password that has a fixed prefix, which marks every later handshake of that sess
     reply       int hangupTimeout | long requestMax | long replyMax
                 | layout, or on a single cluster int 0 | byte flags
 
-The flags: 1, the node grants locks; 2, its reads are linearizable; 4, somebody chose local reads.
+The flags: 1, the node grants locks; 2, its reads are linearizable; 4, somebody chose local reads;
+8, it sends ``ACCESS_EVENT``.
 
 Both sides ignore further bytes and flags, so that a later release can add some.
 
@@ -69,6 +70,12 @@ BROKEN: Final = -1
 An ephemeral znode has no children, so nothing else changes that field.
 """
 
+ACCESS_EVENT: Final = 0x7177
+"""The type of an event at a watched path: the client may now read more or less of what it watches.
+
+Only quorate's client gets it. It ends no watch, and the client of 0.3.0 ignores it.
+"""
+
 UPGRADE_STEP: Final = (
     "stop all nodes, workers and clients of releases before 0.3.0 and upgrade them together"
 )
@@ -116,6 +123,7 @@ class Granted(NamedTuple):
         reply_bytes_max: longest reply to a read.
         layout: of the groups; None on a single cluster.
         grants_locks: the node answers the request of ``lock_grants.py``.
+        reports_access: the node sends ``ACCESS_EVENT``.
     """
 
     hangup_timeout_ms: int
@@ -123,6 +131,7 @@ class Granted(NamedTuple):
     reply_bytes_max: int
     layout: Layout | None = None
     grants_locks: bool = False
+    reports_access: bool = False
     reads: Reads = Reads.UNKNOWN
 
 
@@ -164,9 +173,9 @@ def _read_address(reader: Reader) -> SocketAddress:
 
 def encode_granted(granted: Granted) -> bytes:
     """The body of the reply."""
-    hangup_timeout_ms, request_bytes_max, reply_bytes_max, layout, grants_locks, reads = granted
+    hangup_timeout_ms, request_bytes_max, reply_bytes_max, layout, locks, access, reads = granted
     limits = _GRANTED.pack(hangup_timeout_ms, request_bytes_max, reply_bytes_max)
-    flags = bytes([int(grants_locks) | reads]) if grants_locks or reads else b""
+    flags = bytes([locks + reads + 8 * access]) if locks or reads or access else b""
     if layout is None:
         return limits + (flags and INT.pack(0) + flags)
     return limits + encode_layout(layout) + flags
@@ -185,4 +194,5 @@ def parse_granted(frame: bytes, at: int = 0) -> Granted:
     at = reader.at if has_layout else reader.at + INT.size
     flags = frame[at] if at < len(frame) else 0
     reads = Reads.FRESH if flags & Reads.FRESH else Reads(flags & Reads.LOCAL)
-    return Granted(hangup_ms, request_bytes, reply_bytes, layout, flags & 1 != 0, reads)
+    locks, access = flags & 1 != 0, flags & 8 != 0
+    return Granted(hangup_ms, request_bytes, reply_bytes, layout, locks, access, reads)

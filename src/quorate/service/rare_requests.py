@@ -130,8 +130,9 @@ class RareRequests:
         layout = self._group.layout_for(client, asked.routes)
         client.is_fresh = client.is_fresh and not asked.reads_locally
         reads = Reads.FRESH if client.is_fresh else Reads.LOCAL
+        limits = settings.frame_bytes_max, settings.reply_bytes_max
         granted = Granted(
-            hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max, layout, True, reads
+            hangup_ms, *limits, layout, grants_locks=True, reports_access=True, reads=reads
         )
         client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.OK, encode_granted(granted)))
 

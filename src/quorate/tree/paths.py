@@ -20,6 +20,9 @@ CONFIG: Final = b"/zookeeper/config"
 _PLAIN: Final = bytes(range(0x20, 0x2E)) + bytes(range(0x30, 0x7F))
 """Printable ASCII except dot and slash: valid anywhere in a name."""
 
+_BYTES_PER_KEY: Final = (
+    1_000  # looking up so many bytes of paths takes as long as comparing one key
+)
 _FORBIDDEN: Final = re.compile(
     r"[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff\U00010000-\U0010ffff/]"
 )
@@ -51,16 +54,27 @@ def parent_of(path: bytes) -> bytes:
     return path[:slash] if slash > 0 else b"/"
 
 
+def keys_above(path: bytes, known: Mapping[bytes, object]) -> list[bytes]:
+    """The keys of the values that ``found_above`` returns."""
+    if path.count(b"/") * len(path) > _BYTES_PER_KEY * len(known):
+        below = path + b"/"
+        keys = [key for key in known if below.startswith(key if key == b"/" else key + b"/")]
+        return sorted(keys, key=len, reverse=True)
+    levels = [path]
+    while path != b"/":
+        path = parent_of(path)
+        levels.append(path)
+    return [each for each in levels if each in known]
+
+
 def found_above[Value](path: bytes, known: Mapping[bytes, Value]) -> list[Value]:
     """The values in ``known`` for ``path`` and its ancestors, nearest first.
 
     Usually each level is looked up. With 30,000 levels that would take half a second, so a deep
     path is compared with the keys of ``known`` instead.
     """
-    if path.count(b"/") * len(path) > 1_000 * len(known):
-        below = path + b"/"
-        keys = [key for key in known if below.startswith(key if key == b"/" else key + b"/")]
-        return [known[key] for key in sorted(keys, key=len, reverse=True)]
+    if path.count(b"/") * len(path) > _BYTES_PER_KEY * len(known):
+        return [known[key] for key in keys_above(path, known)]
     found = []
     while True:
         value = known.get(path)

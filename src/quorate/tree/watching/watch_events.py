@@ -65,10 +65,15 @@ class EventSink(ABC):
             self.fire(self.data, event_type, path, zxid, acl)
 
     def report_acl(self, path: bytes, zxid: int, old: Acl, new: Acl) -> None:
-        """Tell the ring of a new ACL, which fires no watch."""
+        """Tell the ring and the watches of a new ACL."""
         ring = self.ring
         if ring is not None and not ring.leaves_out(path):
             self.record(ring, _ACL_CHANGED, ring.describe_acl(zxid, path, old, new))
+        if self.recursive or path in self.data or path in self.children:
+            self.fire_acl(path, zxid, old, new)
+
+    def fire_acl(self, path: bytes, zxid: int, old: Acl, new: Acl) -> None:  # noqa: B027
+        """Tell the watchers of ``path``, if the node has clients, who gain or lose READ."""
 
     def record(self, ring: Ring, event_type: int, change: Change) -> None:  # noqa: ARG002
         """Add a change to the ring."""
@@ -143,6 +148,7 @@ class DeferredWatches(EventSink):
         self.ring = watches.ring
         self.hears_all = watches.hears_all
         self._changes: list[tuple[int, Change]] = []
+        self._acls: list[tuple[bytes, int, Acl, Acl]] = []
 
     def record(self, ring: Ring, event_type: int, change: Change) -> None:  # noqa: ARG002
         """It is described at once, because later parts may delete its ancestors and their ACLs."""
@@ -153,12 +159,17 @@ class DeferredWatches(EventSink):
     ) -> None:
         self._fired.append((table, event_type, path, zxid, acl))
 
+    def fire_acl(self, path: bytes, zxid: int, old: Acl, new: Acl) -> None:
+        self._acls.append((path, zxid, old, new))
+
     def deliver(self) -> None:
-        """Fire the buffered events, in order."""
+        """Fire the buffered events, in order; then new ACLs, which may release those withheld."""
         for table, event_type, path, zxid, acl in self._fired:
             if path in table or self.recursive or table is self.queues:
                 self._watches.fire(table, event_type, path, zxid, acl)
         self._fired.clear()
+        for path, zxid, old, new in self._acls:
+            self._watches.fire_acl(path, zxid, old, new)
         if self.ring is not None:
             for change in net_changes(self._changes):
                 self.ring.add(change)
@@ -192,7 +203,7 @@ _CREATED: Final = int(EventType.CREATED)
 DELETED: Final = int(EventType.DELETED)
 DATA_CHANGED: Final = int(EventType.DATA_CHANGED)
 _ACL_CHANGED: Final = 0
-_CHILDREN_CHANGED: Final = int(EventType.CHILDREN_CHANGED)
+CHILDREN_CHANGED: Final = int(EventType.CHILDREN_CHANGED)
 
 
 def fire_created(
@@ -204,7 +215,7 @@ def fire_created(
     if parent_path in watches.queues:
         watches.fire(watches.queues, _CREATED, path, zxid, parent_acl)
     if parent_path in watches.children:
-        watches.fire(watches.children, _CHILDREN_CHANGED, parent_path, zxid, parent_acl)
+        watches.fire(watches.children, CHILDREN_CHANGED, parent_path, zxid, parent_acl)
 
 
 def fire_deleted(
@@ -218,4 +229,4 @@ def fire_deleted(
     if parent_path in watches.queues:
         watches.fire(watches.queues, DELETED, path, zxid, parent_acl)
     if parent_path in watches.children:
-        watches.fire(watches.children, _CHILDREN_CHANGED, parent_path, zxid, parent_acl)
+        watches.fire(watches.children, CHILDREN_CHANGED, parent_path, zxid, parent_acl)

@@ -9,8 +9,12 @@ use ``data``; getChildren uses ``children``. Watches from addWatch survive firin
 deletion. A persistent one is in both tables, beside any one-shot watch (ZOOKEEPER-4466 lost one of
 the two); a recursive one reports creations, deletions and data changes in its whole subtree.
 
-A connection gets each event at most once. Without READ permission it gets none (CVE-2024-23944),
-but its one-shot watch is still consumed. Without a grant, that watch's event is withheld.
+A connection gets each event at most once, and only with READ permission (CVE-2024-23944). So that
+no watcher waits for ever, and none learns more than its reads would show:
+    * a one-shot watch keeps its event until the connection may read. A deletion needs only a grant
+    * quorate's client gets ``ACCESS_EVENT`` when an ACL gives or takes READ on a znode that it
+      watches, and when an unreadable znode appears or disappears at the watched path itself
+    * another client's persistent watch reports a change of the znode when an ACL gives it READ
 
 Memory is bounded per node. At the limit the connection with the most watches is closed, so that one
 client cannot crowd out the others. A closed connection's watches are removed in slices.
@@ -24,7 +28,7 @@ from enum import IntEnum
 from typing import Any, Final, Protocol
 
 from quorate.protocol.cache_layout import is_hold
-from quorate.protocol.extensions import is_own_session
+from quorate.protocol.extensions import ACCESS_EVENT, is_own_session
 from quorate.protocol.lock_grants import DEPOSED, UNDECIDED, VERDICT_EVENT
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import EventType, WatchType, encode_event
@@ -32,13 +36,20 @@ from quorate.tree.access.acl import OPEN_ACL, READ, Acl
 from quorate.tree.access.gate import Gate
 from quorate.tree.access.rights import LOOK_UP
 from quorate.tree.limits.work import Work
-from quorate.tree.paths import found_above, parent_of
+from quorate.tree.paths import found_above, keys_above, parent_of
 from quorate.tree.watching.feed_ring import RING_BYTES_MAX
-from quorate.tree.watching.watch_events import DELETED, Table, Watches
+from quorate.tree.watching.watch_events import (
+    CHILDREN_CHANGED,
+    DATA_CHANGED,
+    DELETED,
+    Table,
+    Watches,
+)
 
 _ONE_SHOT: Final = 1
 _PERSISTENT: Final = 2
 _AWAITS_VERDICT: Final = 4  # only beside _ONE_SHOT, and it ends with that
+_THROUGH_RECURSIVE: Final = 8  # in no table: an event reaches it only by a recursive watch
 
 WATCHES_MAX: Final = 4_000_000
 """About 1 GB."""
@@ -116,7 +127,7 @@ class ClientWatches(Watches):
         self._count = 0
         self._weights: dict[Watcher, int] = {}  # per connection, counted against the limit
         self._weight = 0
-        # Watchers notified of the last deletion through ``data``; ``children`` must skip them.
+        # Watchers of the last deletion in ``data``; ``children`` skips them. 0: it was not told.
         self._notified: dict[Watcher, int] = {}
         self._notified_of = (b"", 0)
 
@@ -301,13 +312,12 @@ class ClientWatches(Watches):
         if in_data:
             if self.recursive:
                 for holders in found_above(path, self.recursive):
-                    notified.update(holders)
+                    for watcher in holders:
+                        notified[watcher] = notified.get(watcher, _THROUGH_RECURSIVE)
             if event_type == DELETED:
                 self._notified, self._notified_of = notified, (path, zxid)
         elif event_type == DELETED and self._notified_of == (path, zxid):
-            notified = {
-                watcher: bits for watcher, bits in notified.items() if watcher not in self._notified
-            }
+            notified = {one: bits for one, bits in notified.items() if not self._notified.get(one)}
         if self.unswept:
             notified = {one: bits for one, bits in notified.items() if one not in self.unswept}
         if not notified:
@@ -315,13 +325,72 @@ class ClientWatches(Watches):
         frame = encode_event(event_type, path, zxid)
         is_gated = self.gate.policy.is_enabled
         for watcher, bits in notified.items():
-            if is_gated and not self.gate.permits(watcher.session, path, READ):
-                if bits & _ONE_SHOT:  # it may have restored its watches ahead of its login
-                    kind = Kind.DATA if in_data else Kind.CHILDREN
-                    self.arm(kind, path, watcher)
-                    self.withhold(kind, path, watcher, event_type)
-            elif acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
+            is_granted = not is_gated or self.gate.permits(watcher.session, path, READ)
+            if is_granted and (acl is OPEN_ACL or acl.permits(READ, watcher.session.identities)):
                 watcher.notify(frame)
+            elif is_granted and event_type == DELETED and bits & _ONE_SHOT:
+                watcher.notify(frame)  # no ACL is left that could release it; ``exists`` shows it
+            else:
+                kind = Kind.DATA if in_data else Kind.CHILDREN
+                self._conceal(kind, path, watcher, bits, event_type)
+                if is_granted and in_data and event_type != DATA_CHANGED:
+                    self._tell_existence(path, watcher, bits, zxid)
+
+    def _conceal(self, kind: Kind, path: bytes, watcher: Watcher, bits: int, event: int) -> None:
+        """Keep an event from a connection that may not read; its one-shot watch stays armed."""
+        if bits & _ONE_SHOT:
+            self.arm(kind, path, watcher)
+            self.withhold(kind, path, watcher, event)
+        if event == DELETED and kind is Kind.DATA:
+            self._notified[watcher] = 0  # or its watch on the children would end in silence
+
+    def _tell_existence(self, path: bytes, watcher: Watcher, bits: int, zxid: int) -> None:
+        """A read of ``path`` has turned from NO_NODE into NO_AUTH, or back.
+
+        A watch further up hears nothing, because its client may not know the path.
+        """
+        is_at_path = bits != _THROUGH_RECURSIVE or self.holds(Kind.RECURSIVE, path, watcher)
+        if is_at_path and _is_own(watcher):
+            watcher.notify(encode_event(ACCESS_EVENT, path, zxid))
+
+    def fire_acl(self, path: bytes, zxid: int, old: Acl, new: Acl) -> None:
+        """Tell the watchers of ``path`` who gain or lose READ by its new ACL."""
+        tops: dict[Watcher, list[bytes]] = {}  # the paths of each one's watches that cover ``path``
+        for watcher in self.data.get(path, {}) | self.children.get(path, {}):
+            tops[watcher] = [path]
+        for top in keys_above(path, self.recursive):
+            for watcher in self.recursive[top]:
+                tops.setdefault(watcher, []).append(top)
+        for watcher, watched in tops.items():
+            self.work.pulse()
+            session = watcher.session
+            if watcher in self.unswept or not self.gate.permits(session, path, READ):
+                continue
+            may_read = new.permits(READ, session.identities)
+            if may_read == old.permits(READ, session.identities):
+                continue
+            if may_read:
+                self._readmit(path, watcher, watched, zxid)
+            if _is_own(watcher):
+                for top in dict.fromkeys(watched):
+                    watcher.notify(encode_event(ACCESS_EVENT, top, zxid))
+
+    def _readmit(self, path: bytes, watcher: Watcher, watched: list[bytes], zxid: int) -> None:
+        """Send what a connection has missed at ``path``, or may have, in ZooKeeper's events."""
+        events: dict[int, None] = {}
+        for kind in (Kind.DATA, Kind.CHILDREN):
+            if withheld := self._held.get(watcher, {}).get((kind, path)):
+                self.remove(kind, path, watcher)
+                events[withheld] = None
+        if not _is_own(watcher):
+            if self.holds(Kind.PERSISTENT, path, watcher):
+                events |= {DATA_CHANGED: None, CHILDREN_CHANGED: None}
+            if any(self.holds(Kind.RECURSIVE, top, watcher) for top in watched):
+                events[DATA_CHANGED] = None
+        for event in events:
+            kind = Kind.CHILDREN if event == CHILDREN_CHANGED else Kind.DATA
+            self.remove(kind, path, watcher)  # the event ends such a watch in the client too
+            watcher.notify(encode_event(event, path, zxid))
 
     def _update_queue(self, event_type: int, path: bytes, zxid: int, acl: Acl) -> None:
         """Tell a lock's queue of a child's creation or deletion, and wake those it unblocks."""
@@ -402,7 +471,7 @@ class ClientWatches(Watches):
             elif bits & _ONE_SHOT:
                 self.arm(kind, path, watcher)
                 self.withhold(kind, path, watcher, int(event))
-            elif not _routes(watcher):
+            elif not _is_own(watcher):
                 lasting = kind if kind is Kind.RECURSIVE else Kind.PERSISTENT
                 self.withhold(lasting, path, watcher, int(EventType.DATA_CHANGED))
         return granted
@@ -413,7 +482,7 @@ class ClientWatches(Watches):
         for watcher, bits in list(holders.items()):
             if watcher in self.unswept:
                 continue
-            routes = _routes(watcher)
+            routes = _is_own(watcher)
             may_read = acl.permits(READ, watcher.session.identities)
             may_read &= self.gate.permits(watcher.session, path, READ)
             if may_read and (bits & _ONE_SHOT or not routes):
@@ -463,5 +532,5 @@ def _weight_of(path: bytes) -> int:
     return 1 + len(path) // _PATH_BYTES
 
 
-def _routes(watcher: Any) -> bool:
+def _is_own(watcher: Any) -> bool:
     return is_own_session(watcher.session.password)
