@@ -7,7 +7,7 @@ from quorate.client.config.address import Duration
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.engine import Engine
 from quorate.client.errors import ClientClosed, shown_path
-from quorate.client.values import Event, State
+from quorate.client.values import Event, EventKind, State
 
 
 class Watch:
@@ -73,6 +73,8 @@ class Watch:
             await self._engine.watch(trial, self.path, due_ms)
             self._engine.forget(trial)
             inbox.may_be_revoked = False
+            # The grant may have come back after the reader's last, refused read.
+            inbox.deliver(EventKind.MISSED, inbox.wire_path)
 
     async def close(self) -> None:
         """Stop watching. Garbage collection of the iterator does the same."""

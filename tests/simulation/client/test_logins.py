@@ -19,6 +19,7 @@ from quorate import (
 from quorate.cli.actors import private
 from quorate.client.errors import ClientClosed
 from quorate.node.security.sasl_users import UsersFile
+from simulation.client.test_denied_followers import events_of, following
 from support.virtual_time import in_virtual_time, until
 
 SECURED = {"nodes": 3, "required_schemes": frozenset({"sasl"})}
@@ -283,3 +284,23 @@ async def test_private_actors_take_no_login_that_another_client_has_put_there(
     monkeypatch.setattr(Client, "get_acl", overtaken)
     with pytest.raises(NoAuth, match="another client"):
         await private._creator_entries(ann)
+
+
+@in_virtual_time(**SECURED)
+async def test_followers_catch_up_after_a_refused_password(cluster, accept, file):
+    """They wait meanwhile, as in an outage. A rotation in time costs no event."""
+    accept(cluster.nodes(), "old")
+    async with cluster.connect(auth=BOB) as bob, cluster.connect(url(cluster, file)) as ann:
+        await bob.create("/a/x/m", b"1", make_parents=True)
+        async with following(ann, seconds=5) as agree, ann.watch("/a") as watch:
+            accept(cluster.nodes(), "new")
+            file.write_text("new")
+            await agree(b"1")
+            assert await events_of(watch) == []
+            accept(cluster.nodes(), "newer")
+            cluster.disconnect(ann)
+            await asyncio.sleep(15)
+            await bob.set("/a/x/m", b"2")
+            assert ann.state is not State.CONNECTED
+            file.write_text("newer")
+            await agree(b"2")

@@ -4,15 +4,20 @@ Before 3.9, ZooKeeper keeps one kind of watch per path and connection, so a one-
 replace a persistent one (ZOOKEEPER-4466). Where ``watching.py`` has one, its events are used.
 
 Invariant: a watch that has not fired exists on the service, once its read was answered. When the
-service may have lost it, it fires with ``MISSED``. It may also fire without a change.
+service may have lost it or may withhold its event, it fires with ``MISSED``. It may also fire
+without a change.
 """
 
+from collections.abc import Iterator
+from functools import partial
 from typing import Any, Final, Protocol
 
-from quorate.client.core.requests import Multi, Request, Submit, internal, remove_watch
+from quorate.client.core.requests import Multi, Request, Submit, WatchProbe, internal, remove_watch
 from quorate.client.core.session_state import SessionState
-from quorate.client.core.watching import KINDS, Watching
+from quorate.client.core.watching import KINDS, Probed, Watching
 from quorate.client.values import EventKind
+from quorate.errors import QuorateError
+from quorate.protocol.extensions import ACCESS_EVENT
 from quorate.protocol.lock_grants import VERDICT_EVENT, Ruling
 from quorate.protocol.zookeeper import OpCode
 
@@ -64,6 +69,8 @@ class OneShotWatches:
             self.fire(wire_path, kind)
             if kind in _CHANGE_THE_PARENT:  # a recursive watch sends no event for the parent
                 self.fire(parent_of(wire_path), EventKind.CHILDREN)
+        elif event_type == ACCESS_EVENT:
+            self.fire(wire_path, EventKind.MISSED)
         elif event_type >= VERDICT_EVENT:
             for watcher, name in list(self._by_path.get(wire_path, {}).items()):
                 watcher.on_ruling(Ruling(event_type - VERDICT_EVENT, name))
@@ -77,6 +84,16 @@ class OneShotWatches:
     def reconnected(self) -> None:
         """Fire all watches with ``MISSED``: the service dropped them with the old connection."""
         for wire_path in list(self._by_path):
+            self.fire(wire_path, EventKind.MISSED)
+
+    def polls(self) -> Iterator[Request[Any]]:
+        """Yield requests that find out what a service without ``ACCESS_EVENT`` has withheld."""
+        for wire_path in self._by_path:
+            yield internal(WatchProbe(wire_path, by_acl=True), partial(self._on_poll, wire_path))
+
+    def _on_poll(self, wire_path: bytes, answer: Probed) -> None:
+        """Only a znode that is readable, and whose ACL has never changed, has hidden nothing."""
+        if not isinstance(answer, QuorateError) and (answer[2] is None or answer[2].aversion):
             self.fire(wire_path, EventKind.MISSED)
 
 

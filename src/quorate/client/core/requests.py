@@ -324,6 +324,10 @@ def _acl(frame: bytes, at: int) -> Acl:
     return Acl(entries, _stat(frame, reader.at))
 
 
+def _stat_behind_acl(frame: bytes, at: int) -> Stat:
+    return _acl(frame, at).stat
+
+
 def _counter(frame: bytes, at: int) -> int:
     reader = Reader(frame, at)
     for _ in range(reader.count(12)):
@@ -380,10 +384,14 @@ def exists(wire_path: bytes, path: str) -> Request[Stat]:
 
 
 class WatchProbe(Request[Any]):
-    """An ``exists`` whose value is the reply's zxid, its error code, and the Stat or None."""
+    """A read whose value is the reply's zxid, its error code, and the Stat or None.
 
-    def __init__(self, wire_path: bytes) -> None:
-        super().__init__("exists", "", wire.get(OpCode.EXISTS, wire_path), _stat)
+    ``by_acl`` makes it a ``getACL``, since some services answer ``exists`` whatever the ACL says.
+    """
+
+    def __init__(self, wire_path: bytes, *, by_acl: bool = False) -> None:
+        part = wire.get(OpCode.GET_ACL if by_acl else OpCode.EXISTS, wire_path)
+        super().__init__("exists", "", part, _stat_behind_acl if by_acl else _stat)
 
     def read(self, code: int, frame: bytes) -> tuple[Any, QuorateError | None]:
         """Decode the reply; no error code counts as a failure."""

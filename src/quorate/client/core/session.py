@@ -97,6 +97,7 @@ class SessionCore(SessionState):
             settings.credentials,
             rng,
         )
+        self.traffic.on_login = self.watching.note_login
         self.lease_keeper = LeaseKeeper(self, self.traffic)
         self.participants = Participants(
             self, self.traffic, self.one_shots, self.lease_keeper, self.submit
@@ -125,6 +126,8 @@ class SessionCore(SessionState):
             self._login = Login(settings.sasl[0], settings.sasl[1], is_sasl=True)
         self._used: str | None = None  # the user's password in the last login
         self._presented: str | None = None  # the one in a SASL exchange that is under way
+        self._digests: list[str] = []  # the user's digest passwords on the latest connection
+        self._poll_ms: int | None = None  # None if the node sends ``ACCESS_EVENT``
         self._was_connected = False
 
     # ---- driver interface ----------------------------------------------------------------------
@@ -195,6 +198,8 @@ class SessionCore(SessionState):
         """Log in again on the present connection; other requests go on meanwhile."""
         assert self.may_change_to(password)
         self._present(password)
+        if self._digests:
+            self._use_digests([*self._digests, password])
         if self.sibling is not None:
             self.sibling.touch()
 
@@ -327,11 +332,20 @@ class SessionCore(SessionState):
                 self._drop("it did not confirm the session in time")
             elif now_ms - self._sent_ms >= timeout_ms // 3:
                 self.traffic.ping(now_ms)
+            self._poll_watches()
         elif self._phase is not Phase.OVER and now_ms >= self._phase_due_ms:
             if self._phase is Phase.BACKOFF:
                 self._dial_next()
             else:
                 self._drop("no answer in time")
+
+    def _poll_watches(self) -> None:
+        """Look for withheld events once per session timeout. The timer of pings wakes it."""
+        is_due = self._poll_ms is not None and self.now_ms >= self._poll_ms
+        if is_due and self.state is State.CONNECTED and not self.is_closing:
+            self._poll_ms = self.now_ms + self.session.timeout_ms
+            for request in (*self.watching.polls(), *self.one_shots.polls()):
+                self.traffic.submit(request, self.now_ms)
 
     def close(self, now_ms: int) -> None:
         """Refuse new calls; end the session after pending requests and the work under holds."""
@@ -666,6 +680,12 @@ class SessionCore(SessionState):
             request = requests.authenticate("digest", f"{login.user}:{password}".encode())
             self.traffic.send(internal(request, self._on_auth_reply))
 
+    def _use_digests(self, passwords: list[str]) -> None:
+        """Each is an identity of its own, whereas a new SASL password proves the same one."""
+        if self._digests and set(passwords) != set(self._digests):
+            self.watching.note_login()
+        self._digests = list(dict.fromkeys(passwords))
+
     def _on_sasl_result(self, error: QuorateError | None) -> None:
         if isinstance(error, AuthFailed):
             self._on_login_refused(str(error))
@@ -704,8 +724,10 @@ class SessionCore(SessionState):
             self._on_layout(None)
             traffic.refuse_unchanged()
         self._pending_replies = len(traffic.credentials)
+        self._poll_ms = self.now_ms + self.session.timeout_ms
         self.one_shots.reconnected()
         if self._login is not None and not self._login.is_sasl:
+            self._use_digests(self._login.passwords())
             for password in reversed(self._login.passwords()):
                 self._present(password)
         for body in traffic.credentials:
@@ -730,6 +752,8 @@ class SessionCore(SessionState):
         self._on_layout(granted.layout)
         self.grants_locks = granted.grants_locks
         self._note_reads(granted.reads)
+        if granted.reports_access:
+            self._poll_ms = None
         if asked_ms:
             self.lease.hangup_timeout_ms = granted.hangup_timeout_ms
         self.traffic.request_bytes_max = granted.request_bytes_max

@@ -22,7 +22,7 @@ Invariants:
 
 import struct
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from copy import copy
 from functools import partial
 from itertools import chain
@@ -115,6 +115,7 @@ class Traffic:
         has_ephemerals: callers may have created ephemeral znodes in this session.
         last_zxid: the highest zxid seen in a reply.
         credentials: bodies of the auth requests to send on every connection.
+        on_login: called when one is added.
         numbering: serial numbers of the writes.
         is_congested: the connection's send buffer is full.
         expects_close: the end of this connection is no failure, so it needs no backoff. The node
@@ -140,6 +141,7 @@ class Traffic:
     ) -> None:
         self.last_zxid = 0
         self.credentials = [wire.auth(*each).body for each in credentials]
+        self.on_login: Callable[[], None] | None = None
         self.numbering = Numbering(exactly_once)
         self.is_congested = self.expects_close = False
         self.out: list[bytes] = []
@@ -166,6 +168,8 @@ class Traffic:
         """Keep the body of an auth request for later connections; return whether it is new."""
         if is_new := body not in self.credentials:
             self.credentials.append(body)
+            if self.on_login is not None:
+                self.on_login()
         return is_new
 
     def forget_zxid(self) -> None:

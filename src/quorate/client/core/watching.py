@@ -5,7 +5,9 @@ is recursive if any inbox is, because one kind may replace the other. A recursiv
 "children changed" events, so the client derives them from the children's creations and deletions.
 It omits unreadable children, so a plain inbox also sets a plain watch, always before the recursive.
 
-Events are never lost silently: after a disconnection or an overflow, the inbox reports ``MISSED``.
+Events are never lost silently. An inbox reports ``MISSED`` after a disconnection, an overflow, a
+further login, and a change of what the client may read. A node announces such a change
+(``ACCESS_EVENT``); ZooKeeper and the nodes of 0.3.0 do not, so they are polled.
 
 Invariants:
     * an inbox holds at most ``EVENTS_MAX`` events
@@ -16,7 +18,7 @@ Invariants:
 from collections import deque
 from collections.abc import Iterator
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from quorate.client.core.requests import (
     AfterSetWatches,
@@ -28,6 +30,7 @@ from quorate.client.core.requests import (
 )
 from quorate.client.values import Event, EventKind, Stat
 from quorate.errors import QuorateError
+from quorate.protocol.extensions import ACCESS_EVENT
 from quorate.protocol.feeds import FEED_EVENT
 from quorate.protocol.jute import LONG, encode_strings
 from quorate.protocol.zookeeper import ErrorCode, EventType
@@ -43,6 +46,9 @@ KINDS: Final = {
     int(EventType.DATA_CHANGED): EventKind.CHANGED,
     int(EventType.CHILDREN_CHANGED): EventKind.CHILDREN,
 }
+
+Probed: TypeAlias = tuple[int, int, Stat | None] | QuorateError
+"""The answer to a ``WatchProbe``."""
 
 
 class Inbox[T]:
@@ -73,11 +79,13 @@ class WatchInbox(Inbox[Event]):
     Attributes:
         failure: the error that has closed the session, and with it this inbox.
         is_armed: the service has confirmed the watch.
+        acl_version: czxid and aversion at the last probe; None if the ACL had never been changed.
         may_be_revoked: a probe was refused, for the znode's ACL or for lack of a grant.
         unchecked_zxid: events after it may be lost, and no probe has been answered yet.
     """
 
     __slots__ = (
+        "acl_version",
         "failure",
         "is_armed",
         "may_be_revoked",
@@ -94,6 +102,7 @@ class WatchInbox(Inbox[Event]):
         self.prefix_size = prefix_size
         self.recursive = recursive
         self.is_armed = self.may_be_revoked = False
+        self.acl_version: tuple[int, int] | None = None
         self.unchecked_zxid: int | None = None
 
     def note_refusal(self) -> None:
@@ -195,6 +204,9 @@ class Watching:
             if event_type == FEED_EVENT:
                 self.pages.items.append(path)
                 self.woken.append(self.pages)
+            elif event_type == ACCESS_EVENT:
+                for inbox in self._by_path.get(path, ()):
+                    self.miss(inbox)
             return
         derived, self._derived = self._derived, b""
         # A service that keeps both kinds of watch on a path sends the derived event too.
@@ -230,6 +242,12 @@ class Watching:
         inbox.deliver(EventKind.MISSED, inbox.wire_path)
         self.woken.append(inbox)
 
+    def note_login(self) -> None:
+        """The client has other identities from now on, so it may read what was kept from it."""
+        for inbox in self:
+            if inbox.is_armed:
+                self.miss(inbox)
+
     def end(self, failure: QuorateError | None = None) -> None:
         """Close all inboxes."""
         for inbox in self:
@@ -255,20 +273,36 @@ class Watching:
                 on_answer = partial(self._on_probe, inbox, inbox.unchecked_zxid)
                 yield internal(WatchProbe(inbox.wire_path), on_answer)
 
-    def _on_probe(
-        self,
-        inbox: WatchInbox,
-        since_zxid: int,
-        answer: tuple[int, int, Stat | None] | QuorateError,
-    ) -> None:
+    def _on_probe(self, inbox: WatchInbox, since_zxid: int, answer: Probed) -> None:
         zxid, code, stat = (0, 0, None) if isinstance(answer, QuorateError) else answer
         inbox.unchecked_zxid = None
-        if zxid == since_zxid or inbox.is_over:  # no write at all, or no reader
-            return
         if code == ErrorCode.NO_AUTH:
             inbox.note_refusal()
+        if self._check_access(inbox, answer) or zxid == since_zxid or inbox.is_over:
+            return
         if inbox.recursive or stat is None or max(stat.czxid, stat.mzxid, stat.pzxid) > since_zxid:
             self.miss(inbox)
+
+    def polls(self) -> Iterator[Request[Any]]:
+        """Yield requests that find out what a service without ``ACCESS_EVENT`` has withheld."""
+        for inbox in self:
+            if inbox.is_armed:
+                probe = WatchProbe(inbox.wire_path, by_acl=True)
+                yield internal(probe, partial(self._check_access, inbox))
+
+    def _check_access(self, inbox: WatchInbox, answer: Probed) -> bool:
+        """Report ``MISSED`` if the client may not read, or the ACL has changed; True if so.
+
+        A new ACL leaves no zxid in the Stat, so its version is compared with the last probe's.
+        """
+        if isinstance(answer, QuorateError) or inbox.is_over:
+            return False
+        _, code, stat = answer
+        former = inbox.acl_version
+        inbox.acl_version = (stat.czxid, stat.aversion) if stat and stat.aversion else None
+        if is_missed := code == ErrorCode.NO_AUTH or inbox.acl_version != former:
+            self.miss(inbox)
+        return is_missed
 
     def encode_watches(self, relative_zxid: int) -> Iterator[bytes]:
         """Yield ``setWatches2`` bodies of bounded size that restore all watches."""

@@ -98,6 +98,7 @@ class Setting(Changes[T]):
         Raises:
             UnfitData: the data is invalid, and there is no earlier valid value; it goes on.
             TimedOut: none came within ``timeout_ms``; the iterator goes on.
+            NoAuth: the client may not read the znode now; the iterator goes on.
             ClientClosed: the iterator or its client is closed.
         """
         try:
@@ -148,6 +149,7 @@ class Setting(Changes[T]):
 
         Raises:
             UnfitData: the znode's data is invalid, and there is no earlier valid value.
+            NoAuth: the client may not read the znode now.
             Unreachable: no value is known yet, and no node answers.
             TimedOut: no value is known yet, and no node answers within ``timeout_ms``.
             ClientClosed: the setting or its client is closed.

@@ -18,6 +18,7 @@ from typing import Final
 from quorate.client.core import requests
 from quorate.client.core.recipes.participant import (
     ADOPTED,
+    REFUSED_RETRY_MS,
     TRANSIENT,
     Participant,
     Stage,
@@ -27,6 +28,7 @@ from quorate.client.core.recipes.participant import (
 from quorate.client.errors import (
     BadVersion,
     ExpiredMeanwhile,
+    NoAuth,
     NoNode,
     SessionExpired,
     TimedOutBefore,
@@ -53,6 +55,13 @@ class MemberCore(Participant):
     def _take_part(self) -> Steps[None]:
         self._set_stage(Stage.HOLDING)
         yield from self._while_it_exists()
+
+    def _on_error(self, error: QuorateError) -> Steps[None]:
+        """After it has joined, nobody would get the error, and the permission may come back."""
+        if self.was_granted and isinstance(error, NoAuth):
+            yield self.core.now_ms + REFUSED_RETRY_MS
+        else:
+            yield from super()._on_error(error)
 
     def _delete_own(self) -> Steps[None]:
         self._was_listed = True

@@ -47,6 +47,7 @@ class Changes[T]:
 
         Raises:
             TimedOut: none came within ``timeout_ms``; the iterator goes on.
+            NoAuth: the client may not read the value now; the iterator goes on.
             ClientClosed: the iterator or its client is closed.
         """
         due_ms = self._engine.due(timeout_ms)
