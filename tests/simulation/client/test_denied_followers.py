@@ -282,7 +282,7 @@ def test_followers_notice_an_acl_that_has_changed_during_a_disconnection(exists_
     scenario()
 
 
-@catches(never_polls)
+@catches(never_polls, rewritten(Watching._check_access, "code == ErrorCode.NO_AUTH or ", ""))
 @in_virtual_time()
 async def test_followers_catch_up_on_a_service_that_announces_no_acl(cluster, client, old_nodes):
     """The client polls it, also while it is too busy to ping."""
@@ -321,10 +321,14 @@ async def events_of(watch):
     rewritten(ClientWatches.fire_acl, "ACCESS_EVENT, top", "ACCESS_EVENT, path"),
     rewritten(ClientWatches.fire_acl, "if may_read == old", "if None == old"),
     rewritten(ClientWatches.fire, " and event_type != DATA_CHANGED", ""),
+    rewritten(ClientWatches._tell_existence, "if is_at_path and", "if"),
 )
 @in_virtual_time()
-async def test_a_watch_learns_only_that_its_rights_have_changed(cluster, client):
+async def test_a_watch_learns_only_that_its_rights_have_changed(cluster, client, monkeypatch):
     """It gets no name, and nothing for the writes and ACLs that leave its rights as they are."""
+    watching, sent = client._entry.watching, []
+    on_event = watching.on_event
+    monkeypatch.setattr(watching, "on_event", lambda *it: (sent.append(it[1]), on_event(*it)))
     async with (
         operator(cluster) as ops,
         client.watch("/a/x/m") as plain,
@@ -338,6 +342,7 @@ async def test_a_watch_learns_only_that_its_rights_have_changed(cluster, client)
         await ops.delete("/a/hidden")
         assert await events_of(plain) == [(EventKind.MISSED, "/a/x/m")]
         assert await events_of(above) == [(EventKind.MISSED, "/a")]
+        assert sent == [b"/a/x/m", b"/a"]
 
 
 # ---- recipes -------------------------------------------------------------------------------------

@@ -41,7 +41,12 @@ def make(make_cluster, frames):
 
 
 @pytest.mark.parametrize("by", ["acl", "login"])
-@catches(rewritten(ClientWatches._conceal, "if bits & _ONE_SHOT", "if False"))
+@catches(
+    rewritten(ClientWatches._conceal, "if bits & _ONE_SHOT", "if False"),
+    rewritten(
+        ClientWatches.fire, "notified.get(watcher, _THROUGH_RECURSIVE)", "_THROUGH_RECURSIVE"
+    ),
+)
 def test_a_one_shot_watch_fires_when_its_client_may_read_again(make, frames, by):
     """Once, also beside a recursive watch."""
     scene = make()
