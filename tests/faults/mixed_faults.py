@@ -206,7 +206,7 @@ def main() -> int:
     add("--calm-seconds", type=float, default=3.0, help="between two faults")
     for name, known in (("--clients", [kind.name for kind in KINDS]), ("--faults", list(WEIGHTS))):
         add(name, type=names(known), default=known, metavar="A,B", help=", ".join(known))
-    add("--reads", choices=("local", "linearizable", "lease"), default="local")
+    add("--reads", choices=("local", "linearizable", "lease"), default="lease")
     add("--option", action="append", default=[], help="for quorate serve")
     add("--json", type=Path, metavar="FILE")
     args = made.parse_args()

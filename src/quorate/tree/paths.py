@@ -20,9 +20,9 @@ CONFIG: Final = b"/zookeeper/config"
 _PLAIN: Final = bytes(range(0x20, 0x2E)) + bytes(range(0x30, 0x7F))
 """Printable ASCII except dot and slash: valid anywhere in a name."""
 
-_BYTES_PER_KEY: Final = (
-    1_000  # looking up so many bytes of paths takes as long as comparing one key
-)
+_BYTES_PER_KEY: Final = 1_000
+"""Looking up so many bytes of paths takes as long as comparing one key."""
+
 _FORBIDDEN: Final = re.compile(
     r"[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff\U00010000-\U0010ffff/]"
 )
