@@ -462,7 +462,11 @@ def test_a_holder_misses_the_commit() -> None:
     write_elsewhere_and_read(cluster, 2, ms=100)
 
 
-@catches("holders-trust-the-last-tick", match=STALE)
+@catches(
+    "holders-trust-the-last-tick",
+    rewritten(leases.read_as_follower, "state.clock_ms", "state.now_ms"),
+    match=STALE,
+)
 def test_a_holder_is_paused() -> None:
     """A read that comes before its next tick finds the lease over."""
     cluster = held_by(2)
@@ -494,6 +498,16 @@ def test_leadership_is_transferred() -> None:
     cluster.transfer(1, 3)
     write_elsewhere_and_read(cluster, 2)
     assert cluster.leader() == 3
+
+
+def test_a_transfer_outlasts_the_longest_lease() -> None:
+    """That lease is as long as an election timeout, after which a transfer is given up."""
+    cluster = led_by_1(promise_ms=500)
+    cluster.get_lease(2)
+    cluster.transfer(1, 3)
+    cluster.drop_if = lambda letter: isinstance(letter.message, TimeoutNow)
+    cluster.run(600)
+    assert cluster.nodes[1].state.leading.transfer.is_ordered
 
 
 @catches("grants-without-a-promise", match=STALE)

@@ -40,8 +40,46 @@ _PAUSED_CLAIMS = (  # each pause comes a little later after its request, so one 
         for n in range(8)
     )
 )
+_LEASED = (  # node 1 must lead, as it does with some seeds
+    "workload cells; duration 4s; set lease_percent 123; set election_timeout_ms 500; "
+    "set promise_ms 500; "
+)
+
 
 SCRIPTS = {
+    # leases
+    "leases-from-the-echo": (
+        f"{_LEASED}nodes 3; at 2.5s clog-inbound 1; at 2.65s isolate-outbound 1; "
+        "at 2.95s unclog 2 1; at 2.96s isolate 1; at 2.96s reset-links 1"
+    ),
+    "promises-from-the-last-tick": (
+        f"{_LEASED}nodes 3; duration 5s; at 2s isolate 3; at 3s pause 2; at 3.4s resume 2; "
+        "at 3.401s heal; at 3.401s isolate 1; at 3.402s reset-links 1"
+    ),
+    "candidates-are-not-bound": (
+        f"{_LEASED}nodes 3; duration 5s; at 2s isolate 3; at 3s pause 2; at 3.45s resume 2; "
+        "at 3.451s heal; at 3.451s isolate 1; at 3.452s reset-links 1"
+    ),
+    "transfers-while-followers-hold-leases": f"{_LEASED}nodes 3; at 3s isolate 3; at 3s transfer 1",
+    "grants-without-a-promise": (  # node 3 comes back with a later term, in which it found no votes
+        f"{_LEASED}nodes 3; duration 6s; set promise_ms 150; at 3s reset-links 1; "
+        "at 3s strike-leader isolate 300ms; at 3s strike-when promises 3 isolate 0s 9s; "
+        "at 5s heal; at 5s isolate 2"
+    ),
+    "holders-trust-the-last-tick": (
+        f"{_LEASED}nodes 3; at 2.5s pause 2; at 2.5s isolate 2; 3 3.2s write a 1; at 3.6s resume 2"
+    ),
+    "any-two-nodes-are-a-quorum": (
+        f"{_LEASED}nodes 5; set promise_ms 40; at 2.5s reset-links 1; at 2.5s partition 1,2 3,4,5"
+    ),
+    "releases-uncommitted-barriers": (
+        f"{_LEASED}nodes 5; clients 30; at 3s partition 1,2 3,4,5; at 3.3s kill 1; "
+        + "; ".join(f"{n} {3_000 + 8 * n}ms write a {n}" for n in range(5, 31, 5))
+    ),
+    "holders-keep-leases-across-configurations": (
+        f"{_LEASED}nodes 3; spares 2; at 3s replace-members 1,2 4,5; at 3.06s isolate 2; "
+        "at 3.06s kill 1"
+    ),
     # actors
     "saves-without-the-hold": (
         f"{_ACTORS}4 0.8s get ann; 1 1s stall for=100ms; 4 1s deposit ann; 4 1.02s depose ann"

@@ -155,7 +155,17 @@ def leases_from_the_grant(original: Any, raft: RaftState, sender: int, grant: Le
     original(raft, sender, late)
 
 
-@GROUP.mutant(leases, "read_as_follower", FOLLOWERS, faults=("pause", "unrest"))
+def _index_at_the_last_tick(original: Any, raft: RaftState, _now_ms: int) -> Any:
+    return original(raft, raft.now_ms)
+
+
+@GROUP.mutant(
+    leases,
+    "read_as_follower",
+    FOLLOWERS,
+    faults=("pause", "unrest"),
+    also=[replacing(leases, "leased_index", _index_at_the_last_tick)],
+)
 def holders_trust_the_last_tick(original: Any, raft: RaftState) -> None:
     """A follower's lease is checked against a clock that is read after the read came in."""
     with overriding(raft, "clock_ms", raft.now_ms):
