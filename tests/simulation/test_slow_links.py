@@ -187,10 +187,10 @@ async def test_a_large_batch_that_is_lost_is_soon_sent_again(cluster):
 
 
 @catches(forgets_reads_that_are_overdue)
-@in_virtual_time(nodes=3)
+@in_virtual_time(nodes=5)
 async def test_a_sync_at_a_follower_returns_while_the_link_stays_full(cluster):
-    """Every answer of the leader takes longer than an election timeout."""
-    leader, follower, _ = slow_down(cluster)
+    """Every answer of the leader needs a round, and takes longer than an election timeout."""
+    leader, follower, *_ = slow_down(cluster)
     async with cluster.connect(cluster.address(follower)) as reader:
         writer = asyncio.ensure_future(write(cluster, leader, [VALUE[:300_000]] * 8))
         await asyncio.sleep(0.3)

@@ -26,7 +26,6 @@ from quorate.service.monitoring.change_search import (
     Findings,
     evident_mistake,
 )
-from quorate.service.server import ServerSettings
 from quorate.storage.backup import read_backup
 from support.rewinds import ARCHIVING, answer, invoke
 from support.shop import Stock
@@ -74,8 +73,8 @@ def accident(tmp_path_factory):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(host, "SMALL_STORAGE", ARCHIVING)
-        forgetful = partial(ServerSettings, engine=EngineSettings(log_keep_entries=5))
-        patch.setattr("support.virtual_time.ServerSettings", forgetful)
+        forgetful = partial(EngineSettings, log_keep_entries=5)
+        patch.setattr("support.virtual_time.EngineSettings", forgetful)
         story()
     data = made.root / "data"
     invoke("snapshot", "rewind", "--log", data, "--until", made.early, "--to", made.root / "old")

@@ -63,6 +63,8 @@ class Follower(Story):
             body = encode_strings([self.name[3:]])
         elif asked.opcode in (OpCode.EXISTS, OpCode.SET_DATA):
             body = OWN_STAT
+        elif asked.opcode == OpCode.GET_ACL:  # the poll of a watched path
+            body = bytes(4) + OWN_STAT
         reply = [encode_reply(asked.xid, 0, 0, body)]
         self.replies.append(reply)
         if asked.opcode in WRITES:
