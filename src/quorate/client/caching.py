@@ -6,17 +6,13 @@ Only that loop changes a ``CacheCore``, so callers in other threads need no lock
 from contextlib import suppress
 from copy import copy
 from functools import partial
-from typing import Final
 
-from quorate.client.core.recipes.cache import LOCKS, CacheCore
+from quorate.client.core.recipes.cache import CacheCore
 from quorate.client.core.recipes.participant import Stage
 from quorate.client.driver import Driver
-from quorate.client.errors import ClientClosed, Refused, TimedOutUnreachable, shown_path
-from quorate.client.log import work_logger
+from quorate.client.errors import ClientClosed, TimedOutUnreachable, shown_path
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
-
-ADVICE: Final = f"a cache must create its lock below a path {LOCKS} (docs/guides/caches.md#access)"
 
 
 class Caching:
@@ -26,7 +22,7 @@ class Caching:
         self.core: CacheCore | None = None
         self._path, self._root = path, root
         self._driver: Driver | None = None
-        self.is_closed = self._has_warned = False
+        self.is_closed = False
 
     def require_open(self) -> None:
         """Raise if the cache is closed."""
@@ -42,7 +38,7 @@ class Caching:
             self.core, self._driver = core, driver
         if self.is_closed:  # another thread may have closed it before it had this core
             driver.abandon(core)
-        ticket = core.want(driver.detach, driver.now_ms())
+        ticket = core.want()
         driver.wake(core)
         if due_ms is None:
             due_ms = driver.now_ms() + driver.settings.request_timeout_ms
@@ -54,12 +50,9 @@ class Caching:
         if core.answered < ticket:
             reason = f"{where}: no node answered in time; {core.core.last_failure}"
             raise copy(core.error) or TimedOutUnreachable(reason)
-        answer, refusal = core.answer, core.reader and core.reader.error
+        answer = core.answer
         if isinstance(answer, QuorateError):
             raise copy(answer)  # each caller adds its own traceback
-        if isinstance(refusal, Refused) and not self._has_warned:
-            self._has_warned = True
-            work_logger.warning("%s asks the service at each read: %s; %s", where, refusal, ADVICE)
         return answer
 
     def close(self) -> None:

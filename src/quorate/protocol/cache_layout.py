@@ -1,10 +1,11 @@
-"""Where the lock of a cached znode lies (docs/reference/caches.md), and how a client asks for it.
+"""Where a cache of 0.3.0 has the lock of its znode, and how a client asks for it.
 
     /__caches__/HASH        the *common* lock, until an access policy is enabled
     TOP/__caches__/_HASH    from then on; TOP is the znode or a path above it
 
     question    string the cached znode | string the lock that the client uses
     answer      string lock | boolean readers | boolean writers | strings locks of other groups
+                [ | boolean closed ]
 
 The name is a hash, because an ACL may hide the znode's name.
 """
@@ -32,12 +33,14 @@ class Survey(NamedTuple):
         lock: the one to use, by this group's policy.
         has_readers, has_writers: there may be such contenders at a lock other than the client's.
         unseen: the possible locks that this group does not own.
+        is_closed: those that it owns have no reader, and admit none; told if no lock is used.
     """
 
     lock: bytes
     has_readers: bool
     has_writers: bool
     unseen: list[bytes]
+    is_closed: bool = False
 
 
 def common_lock(path: bytes) -> bytes:
@@ -69,9 +72,11 @@ def is_for_a_reader(path: bytes, data_bytes: int) -> bool:
 def encode_survey(survey: Survey) -> bytes:
     """The body of the answer."""
     flags = bytes([survey.has_readers, survey.has_writers])
-    return encode_buffer(survey.lock) + flags + encode_strings(survey.unseen)
+    closed = b"\1" if survey.is_closed else b""
+    return encode_buffer(survey.lock) + flags + encode_strings(survey.unseen) + closed
 
 
 def read_survey(reader: Reader) -> Survey:
     """Decode the answer; raises ``RemoteProtocolError`` if it is malformed."""
-    return Survey(reader.string(), reader.boolean(), reader.boolean(), reader.strings())
+    survey = Survey(reader.string(), reader.boolean(), reader.boolean(), reader.strings())
+    return survey._replace(is_closed=reader.at < reader.end and reader.boolean())

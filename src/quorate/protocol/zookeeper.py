@@ -98,6 +98,7 @@ class OpCode(IntEnum):
     # quorate extensions for feeds, see feeds.py
     FEED = 0x717500B0
     START_FEEDS = 0x717500BF
+    MARK = 0x717500C0  # quorate extension: a cache marks its znode, see cache_marks.py
 
 
 WRITES: Final = frozenset(
@@ -132,6 +133,7 @@ WRITES: Final = frozenset(
         OpCode.EXCHANGE,
         OpCode.SET_ACCESS,
         OpCode.START_FEEDS,
+        OpCode.MARK,
     }
 )
 """Requests that go through the log."""
@@ -210,6 +212,7 @@ class ErrorCode(IntEnum):
     SERIAL_SETTLED = -7001
     SERIAL_REUSED = -7002
     RESULTS_FULL = -7003
+    CACHED = -7030
     # quorate extensions, sent only by groups, and only to quorate's client.
     MOVED = -7004
     CONFLICT = -7005

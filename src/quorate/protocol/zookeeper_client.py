@@ -98,6 +98,9 @@ def multi(parts: Iterable[tuple[int, bytes]], opcode: int = OpCode.MULTI) -> Par
 ORDERED_SERIALS: Final = 1 << 48
 """A client that numbers from above this asks that no write overtake one that was put off."""
 
+PATIENT_SERIALS: Final = 1 << 49
+"""From above this, it also asks that a write which waits for caches be put off, and not parked."""
+
 ONCE_HEADER: Final = Struct(">iiiqqi")
 """The request header, then the arguments of ``once``: serial, first unanswered, inner opcode."""
 

@@ -19,3 +19,6 @@ LEVEL_WITH_LOST_REPLICAS: Final = 4
 
 LEVEL_WITH_SESSION_LEASES: Final = 4
 """From this level on, a lease of a shipped class may last as long as its caller's session."""
+
+LEVEL_WITH_CACHE_MARKS: Final = 4
+"""From this level on, a cache marks its znode, and those of 0.3.0 get no new shared hold."""

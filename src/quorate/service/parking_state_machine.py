@@ -1,4 +1,4 @@
-"""Applies clients' frames where they may have to wait for a lock or a runner, and resumes them.
+"""Applies clients' frames where they may have to wait, and resumes them.
 
 It goes by the tree, never by the settings, so that every member applies alike.
 
@@ -9,7 +9,10 @@ Invariants:
 
 from typing import Final
 
+from quorate.protocol.cache_marks import RECALL_EVENT
 from quorate.protocol.connection import FrameKind
+from quorate.protocol.jute import LONG
+from quorate.protocol.zookeeper import encode_event
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Ran
 from quorate.service.client import Client, Due, RequestHandler
@@ -19,6 +22,7 @@ from quorate.service.limits.data_cap import DataCap
 from quorate.service.objects.runner_schedule import RunnerSchedule
 from quorate.service.sessions.tracker import SessionTracker
 from quorate.service.submissions import Submissions
+from quorate.tree.caches.marks import Holder
 from quorate.tree.parking import RUNNER
 from quorate.tree.tree import Tree
 
@@ -26,7 +30,7 @@ _CLOSE: Final = FrameKind.CLOSE  # quicker than the enum member
 
 
 class ParkingStateMachine:
-    """The part of ``TreeStateMachine`` for groups and for users' classes."""
+    """The part of ``TreeStateMachine`` for groups, for users' classes and for caches."""
 
     def __init__(
         self,
@@ -48,6 +52,7 @@ class ParkingStateMachine:
         self._member = member
         self._data_cap = data_cap
         self._schedule = schedule
+        self._state.cache_marks.on_recall = self._recall
 
     def apply_frames(
         self, session_id: int, number: int, frames: bytes, context: ApplyContext
@@ -66,7 +71,7 @@ class ParkingStateMachine:
             client = self._connections.clients.get(number)
         owner = (context.node, context.incarnation, number)
         self._apply(session_id, owner, frames, context.date_ms, client)
-        self._resume_freed(context.date_ms)
+        self.resume_freed(context.date_ms)
 
     def apply_outcome(self, run: Ran, context: ApplyContext) -> None:
         """Resume the sessions of an outcome, with its effects at hand."""
@@ -79,12 +84,32 @@ class ParkingStateMachine:
                 if parked is not None and parked.needs_runner:
                     self._resume(session_id, context.date_ms)
         effects = self._tree.close_outcome()
-        self._resume_freed(context.date_ms)
+        self.resume_freed(context.date_ms)
         if context.local:
             self._schedule.on_applied(run.number, effects, state.zxid != zxid)
 
-    def _resume_freed(self, date_ms: int) -> None:
-        group = self._state.group
+    def _recall(self, path: bytes, holder: Holder) -> None:
+        session = self._tree.sessions.get(holder[0])
+        client = None if session is None else self._member.client_of(session.owner)
+        if client is not None and client.session is session:
+            client.notify(encode_event(RECALL_EVENT, LONG.pack(holder[1]) + path))
+
+    def repeat_recalls(self, session_id: int) -> None:
+        """Tell a client's new connection what its former one may have missed."""
+        marks = self._state.cache_marks
+        for path, holder in marks.of_session(session_id):
+            if path in marks.claims.by_path or path in self._state.parking.waits:
+                self._recall(path, holder)
+
+    def resume_freed(self, date_ms: int) -> None:
+        """Apply the parked writes whose marks or locks have ended."""
+        group, marks, parking = self._state.group, self._state.cache_marks, self._state.parking
+        while marks.is_freed:
+            marks.is_freed = False
+            for freed_id in parking.freed(marks.marks.by_path):
+                parked = parking.sessions.get(freed_id)
+                if parked and parked.paths and not (group and parked.paths[0] in group.locks):
+                    self._resume(freed_id, date_ms)
         if group is None:
             return
         while group.moves.dismissed:
@@ -101,6 +126,8 @@ class ParkingStateMachine:
             adopted = group.released.pop()
             if adopted.session_id in self._tree.sessions:  # or a freed write has claimed it
                 self._tracker.attached(adopted.session_id, adopted.timeout_ms)
+        if marks.is_freed:  # by a request that was parked at a lock
+            self.resume_freed(date_ms)
 
     def _apply(
         self,

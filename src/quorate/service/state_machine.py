@@ -111,7 +111,7 @@ class TreeStateMachine:
                 position = start + length
                 frames = payload[start:position]
                 state = self._state
-                if state.group is None and not (state.has_users_classes or state.parking.sessions):
+                if state.group is None and not (state.may_park or state.parking.sessions):
                     self._apply_frames(session_id, number, frames, context)
                 else:
                     self._parking.apply_frames(session_id, number, frames, context)
@@ -206,6 +206,8 @@ class TreeStateMachine:
             case Reap(paths):
                 for path in paths:
                     self._tree.reap(path, context.time_ms)
+                if self._state.cache_marks.is_freed:
+                    self._parking.resume_freed(context.date_ms)
             case _:
                 raise InvariantBroken(f"cannot apply {type(run).__name__}")
 
@@ -237,6 +239,7 @@ class TreeStateMachine:
         self._tracker.attached(session.session_id, run.timeout_ms)
         if client is not None:
             self._handshakes.finish(client, session)
+            self._parking.repeat_recalls(session.session_id)
 
     def _apply_identities(self, run: AddIdentities, context: ApplyContext) -> None:
         owner = Owner(context.node, context.incarnation, run.connection)

@@ -20,6 +20,7 @@ from quorate.tree import writes
 from quorate.tree.access import cache_locks
 from quorate.tree.access.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.broken_holds import is_breakable
+from quorate.tree.caches.marks import Cached
 from quorate.tree.limits.work import Work
 from quorate.tree.paths import parent_of
 from quorate.tree.refused import Blocked, Misplaced, Refused
@@ -278,7 +279,7 @@ def apply_multi(
     happened. With ``tried`` the parts are undone in any case, and it gets the paths they created.
 
     Raises:
-        Misplaced, Blocked: only in a group; nothing happened.
+        Misplaced, Blocked: nothing happened.
     """
     results: list[bytes] = []
     undo_log: list[_Undo] = []
@@ -288,8 +289,11 @@ def apply_multi(
         for part in parts:
             # Not extend: after an exception, the length must be the index of the failed part.
             results.append(_apply_part(state, txn, part, undo_log))  # noqa: PERF401
-    except Misplaced, Blocked:
+    except (Misplaced, Blocked) as error:
         _undo_all(state, undo_log)
+        if isinstance(error, Cached):  # or caches of two znodes could starve it in turn
+            for undo in undo_log:
+                state.cache_marks.claim(txn.session.session_id, undo.path, state.time_ms)
         raise
     except Refused as refused:
         _undo_all(state, undo_log)

@@ -1,9 +1,10 @@
-"""Writes that wait for a prepared transaction or for a runner, as replicated state.
+"""Writes that wait for a prepared transaction, a runner or caches, as replicated state.
 
 A write that meets a lock (docs/internals/groups-protocol.md) is *parked* with all later writes of
 its session, and so is the end of a session. So is a write that needs users' code, until the log has
-its effect (``objects/effects.py``). ``service/parking_state_machine.py`` then applies them, session
-by session. An attachment drops them: they were not answered, so they may be lost.
+its effect (``objects/effects.py``), and one that meets the mark of a cache (``caches/marks.py``).
+``service/parking_state_machine.py`` then applies them, session by session. An attachment drops
+them: they were not answered, so they may be lost.
 
 Invariants:
     * a session's parked frames are from its present owner, in the order in which they were sent
@@ -12,6 +13,7 @@ Invariants:
     * but for those frames, at most ``PARKED_BYTES_MAX`` are parked
 """
 
+from collections.abc import Container
 from typing import Final
 
 from quorate.fast_zlib import crc32
@@ -118,7 +120,7 @@ class Parking:
                     del self.waits[path]
         return parked
 
-    def freed(self, locks: dict[bytes, int]) -> list[int]:
+    def freed(self, locks: Container[bytes]) -> list[int]:
         """The sessions whose first write should be tried again."""
         return [
             session_id

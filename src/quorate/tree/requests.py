@@ -23,6 +23,7 @@ from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode
 from quorate.replication.old_levels import LEVEL_WITH_GROUPS, LEVEL_WITH_IMPORTS
 from quorate.tree.access import requests
 from quorate.tree.access.acl import OPEN_ACL, Acl, Entry, InternedAcls, read_acl
+from quorate.tree.caches import requests as caches
 from quorate.tree.cuts import cuts
 from quorate.tree.groups import commit
 from quorate.tree.merging import exchanges
@@ -194,6 +195,8 @@ def apply_close_session(
     state: State, txn: Transaction, _frames: bytes, _at: int, _stop: int, xid: int, with_reply: bool
 ) -> bytes:
     """``nothing -> nothing``; ephemerals go in the same transaction."""
+    if state.has_marks:
+        caches.drop_all(state, txn.session.session_id)
     parked_calls.end_with_leases(state, txn.watches, txn.zxid, txn.session)
     return _REPLY_PACK(REPLY_SIZE, xid, txn.zxid, 0) if with_reply else NO_REPLY
 
@@ -224,6 +227,7 @@ def _table(once: dict[int, Handler]) -> dict[int, Handler]:
         OpCode.EXCHANGE: exchanges.apply_exchange,  # its deltas have numbers of their own
         OpCode.SET_ACCESS: requests.apply_set_access,  # and a policy has its version
         OpCode.START_FEEDS: feeds.apply_start,
+        OpCode.MARK: caches.apply_mark,
     }
 
 

@@ -14,7 +14,7 @@ Invariants (``check_state`` verifies them in tests):
     4. no zxid in a znode exceeds ``zxid``;
     5. a packed znode is plain: no children, open ACL, no owner, data that is not null;
     6. there are quotas while something is below ``QUOTA``, and their counts are correct;
-    7. ``needs_accounting`` while there are quotas, containers or objects;
+    7. ``needs_accounting`` while there are quotas, containers, objects, or marks of caches;
     8. ``size_bytes`` is the sum of the znodes' footprints and the ``guesses``;
     9. a group has only znodes that it owns, shells and strays; its locks are those of its ledger.
 """
@@ -35,6 +35,7 @@ from quorate.replication.old_levels import LEVEL_WITH_RUNNERS
 from quorate.tree.access.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.access.exposures import Exposures
 from quorate.tree.access.gate import Gate
+from quorate.tree.caches.marks import Cached, CacheMarks
 from quorate.tree.changes import ChangeListener
 from quorate.tree.cuts.commit_wait import CommitWait
 from quorate.tree.cuts.shares import CutShares
@@ -98,7 +99,10 @@ class State:
         frozen: the objects whose copies are being compared (``objects/audits.py``), oldest first.
         throttle: delays the methods that have taken much time.
         replaced: paths of objects that this transaction created, deleted or set.
-        parking: the writes that wait for a lock or a runner.
+        parking: the writes that wait for a lock, a runner or caches.
+        cache_marks: see ``caches/marks.py``.
+        has_marks: whether a write must call ``await_caches``; one check on the hot path.
+        may_park: whether a write on a single cluster may have to wait; likewise.
         deferred: the ``Query`` that the last read has left for a runner, until it is taken.
         effects: of users' code, while an outcome is applied; not state.
         gate: has the access policy.
@@ -143,6 +147,7 @@ class State:
         self.exists_needs_read = exists_needs_read
         self.acls = InternedAcls()
         self.gate = Gate()
+        self.cache_marks = CacheMarks()
         self.on_policy: Callable[[Policy, list[tuple[Session, Owner]]], None] | None = None
         self.exposures = Exposures()
         self.commit_wait = CommitWait()
@@ -194,6 +199,8 @@ class State:
         self.policy_quotas: PolicyQuotas | None = None
         self.needs_accounting = False
         self.parking = Parking()
+        self.cache_marks.clear()
+        self.has_marks = self.may_park = False
         self.deferred: Any = None
         self.effects = Effects()
         self.group: Group | None = None
@@ -260,6 +267,25 @@ class State:
         """Whether a znode is only staged for a move, or left from one (``groups/moves.py``)."""
         return self.group is not None and self.group.is_moving and not self.group.owns(path)
 
+    def recall_copies(self, session_id: int, path: bytes) -> bool:
+        """Whether a write must wait for caches. Marks from a backup last as long as old leases."""
+        may_expire = not self.withholds
+        return self.cache_marks.recall(session_id, path, self.time_ms, may_expire=may_expire)
+
+    def await_caches(self, session: Session, path: bytes) -> None:
+        """Call after a write's checks, before it creates, changes or deletes this znode.
+
+        Raises:
+            Cached: nothing happened.
+        """
+        marks = self.cache_marks
+        if path in marks.marks.by_path or path in marks.claims.by_path:
+            if self.recall_copies(session.session_id, path):
+                raise Cached(path)
+            if not self.is_trying:  # the other groups may yet make it try again
+                marks.claims.remove(path, (session.session_id, 0))
+            self.update_accounting()
+
     def renew_freeze(self, path: bytes, zxid: int) -> None:
         """Keep a repair from bringing back a call that this transaction takes off an object."""
         if path in self.frozen:
@@ -273,6 +299,7 @@ class State:
             is_known = bool(active.lineage) and active.kind is not None
             active.has_session_leases = is_known and has_session_leases(active.kind.cls)
         self.has_users_classes = any(kind is None or not kind.is_shipped for kind in kinds)
+        self.may_park = self.has_users_classes or self.has_marks
 
     def has_runner(self, active: ActiveClass) -> bool:
         """Whether a class runs in a runner; raises ``ClassMissing`` if this node lacks its code."""
@@ -450,9 +477,11 @@ class State:
         self.brief.pop(path, None)
 
     def update_accounting(self) -> None:
-        """Recompute ``needs_accounting`` after quotas, containers or objects changed."""
+        """Recompute ``needs_accounting`` after quotas, containers, objects or marks changed."""
+        self.has_marks = not self.cache_marks.is_empty
+        self.may_park = self.has_users_classes or self.has_marks
         self.needs_accounting = (
-            self.quotas is not None or bool(self.containers) or bool(self.objects)
+            self.quotas is not None or bool(self.containers) or bool(self.objects) or self.has_marks
         )
 
     def account(self, path: bytes, znode: Znode, data: bytes | None, date_ms: int) -> bytes | None:
@@ -604,7 +633,8 @@ def check_state(state: State) -> None:
         expect(set(state.policy_quotas.holds) == writing, 6, "of prepared transactions")
         expect(state.policy_quotas.check(state), 6, "of the policy")
     has_some = state.quotas is not None or bool(state.containers) or bool(state.objects)
-    expect(state.needs_accounting == has_some, 7, "in total")
+    expect(state.needs_accounting == (has_some or state.has_marks), 7, "in total")
+    expect(state.has_marks != state.cache_marks.is_empty, 7, "of the marks")
     size_bytes = sum(footprint_bytes(path, znode) for path, znode in state.znodes.items())
     expect(state.size_bytes == size_bytes + state.guessed_bytes, 8, "in total")
     expect(state.guessed_bytes == sum(state.guesses.values()), 8, "of the guesses")

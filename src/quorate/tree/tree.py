@@ -40,6 +40,8 @@ from quorate.tree import reads
 from quorate.tree.access.acl import Acl, Identities
 from quorate.tree.access.logins import after_attach, with_identity
 from quorate.tree.access.rights import UNKNOWN
+from quorate.tree.caches.marks import Cached
+from quorate.tree.caches.requests import drop_own
 from quorate.tree.cuts import cuts, view_reads
 from quorate.tree.groups import reads as group_reads
 from quorate.tree.groups.group import Group
@@ -61,6 +63,7 @@ from quorate.tree.store.snapshot import (
     KIND_CUTS,
     KIND_FEEDS,
     KIND_GROUP,
+    KIND_MARKS,
     KIND_PARKED,
     KIND_POLICY,
     Capture,
@@ -380,6 +383,8 @@ class Tree:
             except Refused as refused:
                 reply = REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, refused.code)
             except Blocked as blocked:
+                if isinstance(blocked, Cached) and drop_own(state, session_id, blocked.path):
+                    continue
                 return at, blocked.path
             if out is not None:
                 out.append(reply)
@@ -429,8 +434,14 @@ class Tree:
         )
 
     def reap(self, path: bytes, time_ms: int) -> bool:
-        """Delete a znode that ``reapable`` named, if that is still true; else nothing happens."""
+        """Delete a znode that ``reapable`` named, if that is still true; else nothing happens.
+
+        The marks of caches at this path that have ended go too.
+        """
         state = self._state
+        if state.has_marks and not state.withholds:
+            state.cache_marks.expire(path, time_ms)
+            state.update_accounting()
         if not self._is_reapable(path, time_ms) or state.is_pinned(path):
             return False
         remove(state, self.watches, state.zxid + 1, path, state.znodes[path])
@@ -505,6 +516,7 @@ class Tree:
                 KIND_CUTS: cuts.encode_cuts(state),
                 KIND_POLICY: state.gate.encoded,
                 KIND_FEEDS: state.feed_key,
+                KIND_MARKS: state.cache_marks.encode(),
             },
             (KIND_PARKED if state.group is None else KIND_GROUP, self._rows(for_digest=False)),
             self._forget_capture,
@@ -579,5 +591,5 @@ class Tree:
         digest = state.digest_notes.fold(state.znodes.loose, state.sessions, state.zxid)
         table = tables.encode_level_1(state) + tables.encode_classes(state)
         table += b"".join(self._rows(for_digest=True)) + cuts.encode_cuts(state)
-        table += state.gate.encoded + state.feed_key
+        table += state.gate.encoded + state.feed_key + state.cache_marks.encode(for_digest=True)
         return digest ^ hash_record(table) if table else digest

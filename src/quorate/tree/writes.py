@@ -8,14 +8,14 @@ One refusal has an effect, which no reply shows: the path of a recipe becomes pe
 client asks for a persistent znode there, because that client takes NODE_EXISTS for success.
 
 The gate (``access/gate.py``) refuses first. Then, in a group, each may raise ``Misplaced`` or
-``Blocked``.
+``Blocked``. A write that has passed its checks waits for caches (``caches/marks.py``).
 
 The caller advances ``state.zxid`` after a successful write; a refused write takes no zxid.
 """
 
 from typing import Final
 
-from quorate.protocol.cache_layout import is_hold
+from quorate.protocol.cache_layout import FOLDER, is_hold
 from quorate.protocol.extensions import BROKEN, COUNTER_MAX, RECIPE_MODE, is_own_session
 from quorate.protocol.groups import ABSENT_ZXID, ANY_ZXID
 from quorate.protocol.zookeeper import CONTAINER_OWNER, TTL_MS_MAX, TTL_OWNER, ErrorCode
@@ -87,7 +87,7 @@ def missing(path: bytes) -> Refused:
     return Refused(ErrorCode.NO_NODE if is_valid_path(path) else ErrorCode.BAD_ARGUMENTS)
 
 
-def set_data(
+def set_data(  # noqa: C901 - one function for speed
     state: State,
     txn: Transaction,
     path: bytes,
@@ -122,6 +122,8 @@ def set_data(
     if znode.children is not None and not merges:
         open_values.refuse_overwrite(state, path, znode.data)
     if state.needs_accounting:
+        if state.has_marks:
+            state.await_caches(txn.session, path)
         data = state.account(path, znode, data, txn.time_ms)
     # State.give_data, State.touch and next_version, inlined on the hot path.
     if growth := len(data or b"") - len(znode.data or b""):
@@ -151,7 +153,7 @@ def _set_packed(
 ) -> bytes:
     """``set_data`` for a znode that stays packed: its new record. If empty, nothing happened."""
     place, old = state.znodes.rewritable(path, loose, len(data), txn.zxid)
-    if not len(old) or (state.quotas is not None and path.startswith(BELOW_QUOTA)):
+    if not len(old) or (state.needs_accounting and _must_unpack(state, path)):
         return b""
     wire, acl = b"", OPEN_ACL
     if acl_size_of(old):
@@ -172,6 +174,13 @@ def _set_packed(
     if path in watches.data or watches.hears_all:
         watches.report(DATA_CHANGED, path, txn.zxid, acl)
     return new
+
+
+def _must_unpack(state: State, path: bytes) -> bool:
+    marks = state.cache_marks
+    if state.has_marks and (path in marks.marks.by_path or path in marks.claims.by_path):
+        return True
+    return state.quotas is not None and path.startswith(BELOW_QUOTA)
 
 
 def ephemeral_owner(flags: int, ttl_ms: int | None, session: Session) -> int:
@@ -223,6 +232,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
         owner = RECIPE_OWNER
     else:
         owner = ephemeral_owner(flags, ttl_ms, session)
+        if FOLDER in path and owner > 0:
+            cache_locks.refuse_old_reader(state, path)
     slash = path.rfind(b"/")
     if slash < 0 or b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -264,6 +275,8 @@ def create(  # noqa: C901 - one function for speed, with its checks in ZooKeeper
         _refuse_hold(state, session, path)
     if owner > 0 and len(session.ephemerals) >= EPHEMERALS_MAX:
         _admit_ephemeral(state, session)
+    if state.has_marks:
+        state.await_caches(session, path)
     if state.quotas is not None:
         _admit_quota(state, state.quotas, session, path, data)
     zxid = txn.zxid
@@ -388,6 +401,8 @@ def delete(
             return
     if state.objects:
         holders.refuse_delete(state, parent_path, path)
+    if state.has_marks:
+        state.await_caches(txn.session, path)
     if state.frozen:
         state.renew_freeze(parent_path, txn.zxid)
     remove(state, txn.watches, txn.zxid, path, znode)
@@ -444,6 +459,7 @@ def set_acl(
         raise Refused(ErrorCode.BAD_VERSION)
     if state.policy_quotas is not None:
         state.policy_quotas.require(path, 0, acl_bytes(acl) - acl_bytes(znode.acl), ACL_RESERVE)
+    state.await_caches(session, path)
     state.keep(path)
     state.touch(path, znode)
     old = znode.acl

@@ -7,7 +7,7 @@ stops numbering, until the next session.
 The service caches replies until the client acknowledges them, and refuses writes when that cache is
 full. The client holds back writes whose replies might overflow it.
 
-Serials begin above ``ORDERED_SERIALS`` (``put_off.py``).
+Serials begin above ``PATIENT_SERIALS`` (``put_off.py``).
 
 Invariants: a write keeps its number while it may be resent; numbers increase in sending order; the
 client acknowledges only replies that have arrived.
@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from quorate.client.core.requests import Request
 from quorate.protocol.zookeeper import OpCode, encode_request
-from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER, ORDERED_SERIALS
+from quorate.protocol.zookeeper_client import HEADS_BYTES_MAX, ONCE_HEADER, PATIENT_SERIALS
 
 ANSWERS_BYTES_MAX: Final = 192 << 10
 """Maximum size of the replies cached for this client; the service refuses writes at 256 KiB."""
@@ -50,7 +50,7 @@ class Numbering:
     def __init__(self, known: bool | None) -> None:
         self.known = self._assumed = known
         self._unanswered_connections = 0
-        self.serial = self._settled = ORDERED_SERIALS
+        self.serial = self._settled = PATIENT_SERIALS
         self._answers_bytes = 0
 
     def has_capacity(self, request: Request[Any]) -> bool:
@@ -117,5 +117,5 @@ class Numbering:
         """Restart the serial numbers for a new session."""
         self._unanswered_connections = 0
         self.known = self._assumed if self._assumed is not None else (self.known or None)
-        self.serial = self._settled = ORDERED_SERIALS
+        self.serial = self._settled = PATIENT_SERIALS
         self._answers_bytes = 0

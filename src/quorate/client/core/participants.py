@@ -9,10 +9,11 @@ they are; those that are answered ``Moved`` are sent again, and it notices only 
 Invariant: a wake-up is never lost: one that comes during a request ends the next sleep at once.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
+from quorate.client.core import cache_marks
 from quorate.client.core.lease_keeper import LeaseKeeper
 from quorate.client.core.lookout import Lookout
 from quorate.client.core.made_paths import MadePaths
@@ -20,7 +21,7 @@ from quorate.client.core.one_shot_watches import OneShotWatches, parents_of_dele
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import RETRY_MS, Participant, Steps
 from quorate.client.core.recipes.sweeper import Sweeper
-from quorate.client.core.requests import Request, Submit
+from quorate.client.core.requests import Request, Submit, internal
 from quorate.client.core.session_state import SessionState
 from quorate.client.core.timetable import Timetable
 from quorate.client.core.traffic import Traffic
@@ -54,6 +55,7 @@ class Participants:
         runs: the generator of each participant.
         ready: the participants that can take a step.
         timers: when sleeping participants need ``tick`` to wake them.
+        copies: by token, what makes a cache drop its copy.
         contended_path: the wire path of the last granted lock if it had a queue; only a hint.
         is_misplaced: tells the router that a participant's request was answered ``Moved``.
         wants_claim: tells the router that a participant's znode has moved here and is unclaimed.
@@ -73,6 +75,7 @@ class Participants:
         self.made_paths = MadePaths(core, lambda made: self.add(Sweeper(made)))
         self.changed: dict[Participant, None] = {}
         self.ready: dict[Participant, None] = {}
+        self.copies: dict[int, Callable[[], None]] = {}
         self.contended_path = b""
         self.is_misplaced = self.wants_claim = False
         self.runs: dict[Participant, _Run] = {}
@@ -96,6 +99,18 @@ class Participants:
     def request_bytes_max(self) -> int:
         """The size of the largest request that the session's node accepts."""
         return self._traffic.request_bytes_max
+
+    @property
+    def numbers_writes(self) -> bool:
+        """Whether a write that waits for caches would be put off, and so let a ``drop`` pass."""
+        return self._traffic.numbering.known is not False
+
+    def on_recall(self, event: bytes) -> None:
+        """Drop a copy, and then its mark, even if the cache is gone."""
+        token, wire_path = Reader(event).int64(), event[8:]
+        if (drop_copy := self.copies.get(token)) is not None:
+            drop_copy()
+        self._traffic.submit(internal(cache_marks.drop(wire_path, token)), self._core.now_ms)
 
     def enter(self, participant: Participant) -> None:
         """Start a participant, or end it with an error if the client is closing."""
@@ -257,6 +272,8 @@ class Participants:
         """Handle the session's expiry: end all holds, and wake every participant."""
         self.lease_keeper.end_holds("the session has expired")
         assert not self.lease_keeper.holders
+        for drop_copy in self.copies.values():
+            drop_copy()
         for participant in self.runs:
             participant.forget_adoption()
             self.wake(participant)

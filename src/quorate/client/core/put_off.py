@@ -1,8 +1,9 @@
 """Sends writes that the service has put off again, in their order.
 
 A write is *put off* if the service did not execute it, and will if it is sent again: too many
-replies are stored, its method rests, or its object is not ready. The service then puts off the
-session's later writes too, until the client confirms that reply. The client goes through:
+replies are stored, its method rests, its object is not ready, or caches have copies of its znode.
+The service then puts off the session's later writes too, until the client confirms that reply. The
+client goes through:
 
     draining   nothing new is sent; the writes that are put off come back, and the reads behind them
     pausing    the first of them waits; the requests of recipes pass it
@@ -30,6 +31,7 @@ from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
 PAUSE_MIN_MS: Final = 25
 PAUSE_MAX_MS: Final = 1_000
 ACTIVATION_PAUSE_MAX_MS: Final = 100
+RECALL_PAUSE_MAX_MS: Final = 100
 WINDOW_MIN: Final = 8
 """How many requests are resent at first, unless there was a pause: then it is one."""
 
@@ -71,7 +73,7 @@ class PutOff:
         self._first: Request[Any] | None = None
         self._orphan: Request[Any] | None = None  # the last command whose parents were made
         self._remedy: list[Request[Any]] = []
-        self._pause_ms = PAUSE_MIN_MS
+        self._pause_ms, self._recall_pause_ms = PAUSE_MIN_MS, 1
         self._since_ms = now_ms  # of the last progress
 
     def comes_back(self, request: Request[Any], code: int, frame: bytes, now_ms: int) -> bool:
@@ -87,11 +89,18 @@ class PutOff:
             self.returned.append(request)
         elif not self.returned and request.origin is Origin.CALLER:
             self.window += 1
-            self._pause_ms, self._since_ms = PAUSE_MIN_MS, now_ms
+            self._pause_ms, self._recall_pause_ms, self._since_ms = PAUSE_MIN_MS, 1, now_ms
         return is_back
 
     def _begin(self, request: Request[Any], code: int, answer: bytes, now_ms: int) -> None:
         self.window, self.reason = WINDOW_MIN, "the service has put off a write of this client"
+        if code == ErrorCode.CACHED and not request.is_settled:
+            self.reason = f"{request.name} {request.path} waits for a cache to drop its copy"
+            self._recall_pause_ms, drawn_ms = next_pause_ms(
+                self._recall_pause_ms, self._rng, RECALL_PAUSE_MAX_MS
+            )
+            self.window, self._first, self.resume_ms = 1, request, now_ms + drawn_ms
+            return
         if request.callee is None or request.is_settled or code == ErrorCode.RESULTS_FULL:
             return
         if code == ErrorCode.NO_NODE:

@@ -144,7 +144,7 @@ _WITHOUT_RULING: Final = {int(ErrorCode.NO_AUTH): NO_RULING}  # a listing may st
 _WRITE: Final = Kind.WRITE
 _SAME_DATA: Final = Clue.SAME_DATA
 _CALLER: Final = Origin.CALLER
-_RESULTS_FULL: Final = int(ErrorCode.RESULTS_FULL)
+_PUT_OFF: Final = (int(ErrorCode.RESULTS_FULL), int(ErrorCode.CACHED))
 _NOT_READY: Final = (int(ErrorCode.NO_NODE), int(ErrorCode.UNIMPLEMENTED))  # no parent; no class
 
 DISCARD: Final = Callback(lambda _answer: None)
@@ -250,8 +250,8 @@ class Request[T]:
 
     def is_put_off(self, code: int, frame: bytes) -> bool:
         """Whether a reply says that this write has not happened, and should be sent again."""
-        if self.callee is None or code == _RESULTS_FULL:
-            return code == _RESULTS_FULL
+        if self.callee is None or code in _PUT_OFF:
+            return code in _PUT_OFF
         return code in _NOT_READY if code else frame[_BODY_AT : _BODY_AT + 1] == INACTIVE
 
     def read(self, code: int, frame: bytes) -> tuple[T | None, QuorateError | None]:

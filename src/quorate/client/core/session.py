@@ -33,6 +33,7 @@ from quorate.client.core.watching import WatchInbox, Watching
 from quorate.client.errors import AuthFailed, CertificateRefused, ClientClosed, PasswordRefused
 from quorate.client.values import EventKind, Session, State
 from quorate.errors import QuorateError
+from quorate.protocol.cache_marks import RECALL_EVENT
 from quorate.protocol.extensions import (
     OWN_CLIENT,
     OWN_RELAY,
@@ -575,6 +576,9 @@ class SessionCore(SessionState):
             if event_type == LAYOUT_EVENT:
                 self._copy_lease_to_holds()
                 self._on_layout(read_layout(Reader(path, 0)))
+                return
+            if event_type == RECALL_EVENT:
+                self.participants.on_recall(path)
                 return
             self.watching.on_event(event_type, path, zxid)
             self.one_shots.on_event(event_type, path)

@@ -27,6 +27,7 @@ from quorate.service.access.revoked_ephemerals import RevokedEphemerals
 from quorate.service.batch import DISCONNECT_ONLY, Dismiss, Expire, Reap, Run, SilentSession
 from quorate.service.sessions.clock import SessionClock
 from quorate.service.settings import ServiceSettings
+from quorate.tree.caches.requests import overdue
 from quorate.tree.sessions.sessions import STAGED, Session
 from quorate.tree.state import State
 from quorate.tree.tree import Tree
@@ -54,6 +55,7 @@ class SessionTracker:
         self._heard: dict[int, None] = {}  # since the last notice; on the leader, the last tick
         self._notice_due_ms = 0
         self._reap_due_ms = self._ttl_due_ms = self._round_due_ms = 0
+        self._marks_due_ms = self._all_marks_due_ms = 0
         self._unchecked: list[bytes] = []  # the rest of a round through all znodes with a TTL
         self._log_time_ms = 0  # of the last entry applied
         self._log_time_at_ms = 0  # when it was applied, in listening time
@@ -198,11 +200,22 @@ class SessionTracker:
             found = tuple(silent[begin : begin + _PROPOSED_MAX])
             yield Expire(DISCONNECT_ONLY, found, self._epoch)
         if self._revoked.is_busy:
-            overdue = self._revoked.overdue(tree.state, self._listened_ms)
-            for begin in range(0, len(overdue), _PROPOSED_MAX):
-                yield Dismiss(self._epoch, tuple(overdue[begin : begin + _PROPOSED_MAX]))
+            revoked = self._revoked.overdue(tree.state, self._listened_ms)
+            for begin in range(0, len(revoked), _PROPOSED_MAX):
+                yield Dismiss(self._epoch, tuple(revoked[begin : begin + _PROPOSED_MAX]))
         if now_ms >= self._ttl_due_ms:
             yield from self._reap(tree, now_ms)
+        if tree.state.has_marks and now_ms >= self._marks_due_ms:
+            yield from self._reap_marks(tree.state, now_ms)
+
+    def _reap_marks(self, state: State, now_ms: int) -> Iterable[Run]:
+        """Propose to remove the marks of caches that have ended: at once if a write is parked."""
+        self._marks_due_ms = now_ms + self._settings.ttl_interval_ms
+        if is_thorough := now_ms >= self._all_marks_due_ms:
+            self._all_marks_due_ms = now_ms + self._settings.reap_interval_ms
+        paths = overdue(state, self._log_now_ms(), is_thorough=is_thorough)
+        for begin in range(0, len(paths), _PROPOSED_MAX):
+            yield Reap(tuple(paths[begin : begin + _PROPOSED_MAX]))
 
     def confirm(self, disconnected: Expire, log_time_ms: int) -> Expire | None:
         """On the leader that has applied the first entry of an expiry, return the second."""

@@ -1,6 +1,6 @@
-"""The nodes' side of caches under an access policy.
+"""The nodes' side of the locks under which caches of 0.3.0 keep their copies.
 
-The proof of exclusion is in ``client/core/recipes/cache.py``.
+The proof of exclusion is in ``client/core/recipes/cache_lock.py``.
 
 A znode's lock belongs below the nearest path at or above it that has a writing grant. Grants add
 up, so exactly those who may write the znode may lock there, and nobody else may lock further up.
@@ -16,6 +16,7 @@ from quorate.protocol.cache_layout import (
     Survey,
     common_lock,
     is_common_hold,
+    is_for_a_reader,
     is_hold,
     lock_below,
 )
@@ -23,6 +24,7 @@ from quorate.protocol.jute import Reader
 from quorate.protocol.recipe_layout import SHARED
 from quorate.protocol.shards import TOP_BYTES_MAX, TOP_LEVELS_MAX, is_within
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.levels import LEVEL_WITH_CACHE_MARKS
 from quorate.tree.access.acl import DELETE, READ
 from quorate.tree.limits.footprint import counted_bytes
 from quorate.tree.lock_queue import is_ephemeral
@@ -38,6 +40,12 @@ _DISCOUNT_BYTES_MAX: Final = 8 << 10
 def refuse_common_hold(path: bytes) -> None:
     """Keep a contender from a common lock; call it only while the policy is enabled."""
     if is_common_hold(path):
+        raise Refused(ErrorCode.NO_AUTH)
+
+
+def refuse_old_reader(state: State, path: bytes) -> None:
+    """No write waits for a shared hold unless it takes the lock. Without one, no copy is kept."""
+    if state.level >= LEVEL_WITH_CACHE_MARKS and is_hold(path) and is_for_a_reader(path, 0):
         raise Refused(ErrorCode.NO_AUTH)
 
 
@@ -95,10 +103,11 @@ def survey(state: State, session: Session, reader: Reader) -> Survey:
             unseen.append(lock)
         elif lock != used:
             names += _contenders(state, lock)
-    if may_miss_contenders(state, owns_common=common not in unseen):
-        return Survey(named, True, True, unseen)
     readers = len([name for name in names if SHARED.encode() in name])
-    return Survey(named, readers > 0, readers < len(names), unseen)
+    is_closed = state.level >= LEVEL_WITH_CACHE_MARKS and not (used or readers or state.withholds)
+    if may_miss_contenders(state, owns_common=common not in unseen):
+        return Survey(named, True, True, unseen, is_closed)
+    return Survey(named, readers > 0, readers < len(names), unseen, is_closed)
 
 
 def may_miss_contenders(state: State, *, owns_common: bool) -> bool:

@@ -354,8 +354,20 @@ def admit(state: State, group: Group, session: Session, part: HandOver, home: in
         return
     if group.number == move.source:
         amendments.require_sound_pins(state, group, move.path)
+        _await_caches(state, Shard(move, group.shards))
     if move.target == SPREAD:
         _admit_spread(state, group, part)
+
+
+def _await_caches(state: State, shard: Shard) -> None:
+    """Marks do not move, so they must end first. The seal then keeps new ones away."""
+    paths = [path for path in state.cache_marks.marks.by_path if shard.seals(path)]
+    waiting = [path for path in paths if state.recall_copies(0, path)]
+    if waiting:
+        state.cache_marks.claim_subtree(shard.move.path, state.time_ms)
+    state.update_accounting()
+    if waiting:
+        raise Refused(ErrorCode.CONFLICT)
 
 
 def _admit_spread(state: State, group: Group, part: HandOver) -> None:

@@ -30,6 +30,7 @@ from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.levels import LEVEL_WITH_LOST_REPLICAS
 from quorate.replication.old_levels import LEVEL_WITH_MERGING
 from quorate.tree.access.acl import READ, WRITE
+from quorate.tree.caches.marks import Cached
 from quorate.tree.paths import SYSTEM
 from quorate.tree.refused import Refused
 from quorate.tree.sessions.sessions import Session
@@ -98,8 +99,14 @@ def apply_exchange(
     except RemoteProtocolError:
         raise Refused(ErrorCode.NOT_MERGING) from None
     if data:
-        set_data(state, txn, path, data, -1, merges=True)
-        state.recent_changes.note(path, before, txn.zxid, document.changes)
+        try:
+            set_data(state, txn, path, data, -1, merges=True)
+        except Cached:  # its client tries again; parked, it would hold up that client's leases
+            if step != SEAL:
+                raise Refused(ErrorCode.THROTTLED_OP) from None
+            txn.zxid, is_sealed = state.zxid, False
+        else:
+            state.recent_changes.note(path, before, txn.zxid, document.changes)
     else:
         txn.zxid = state.zxid
     return encode_reply(xid, txn.zxid, 0, bytes((is_sealed,))) if with_reply else b""

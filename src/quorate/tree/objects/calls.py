@@ -106,6 +106,8 @@ def apply_call(
             state.group.admit_change(txn.session, path)
         else:
             state.group.admit_create(txn.session, parent_of(path), path, False)
+    if state.has_marks and path not in state.znodes and asked not in (WITHDRAW, FORGET):
+        state.await_caches(txn.session, path)  # an object that exists has no marks
     if state.is_audited:  # so that sessions and fences never depend on users' code
         state.zxid = txn.zxid
     if asked in (WITHDRAW, FORGET):

@@ -14,7 +14,9 @@ that reply. This is decided at apply, so a command may be in the log many times.
     UNIMPLEMENTED    the wrapped request is not a write; BAD_ARGUMENTS, MARSHALLING_ERROR: malformed
 
 Serials above ``ORDERED_SERIALS`` keep their order when a write is put off. No reply is stored for
-it, and a write is not executed while the one before it is neither stored nor acknowledged.
+it, and a write is not executed while the one before it is neither stored nor acknowledged. Above
+``PATIENT_SERIALS``, a write that must wait for caches is put off too, with CACHED: parked, it would
+hold up the requests with which its client renews leases and drops copies.
 
 A node that finds a write over the cap on data logs it with the opcode ``OVER_CAP``, and the
 command's checksum for a body. That stores QUOTA_EXCEEDED, unless a reply is stored already.
@@ -30,8 +32,9 @@ from typing import Final, TypeAlias
 from quorate.fast_zlib import crc32
 from quorate.protocol.integers import header_at
 from quorate.protocol.zookeeper import ErrorCode, OpCode
-from quorate.protocol.zookeeper_client import ORDERED_SERIALS
+from quorate.protocol.zookeeper_client import ORDERED_SERIALS, PATIENT_SERIALS
 from quorate.replication.old_levels import LEVEL_WITH_GROUPS, LEVEL_WITH_ORDER, LEVEL_WITH_REFUSALS
+from quorate.tree.caches.marks import Cached
 from quorate.tree.refused import Refused
 from quorate.tree.sessions.results import AUDITED, Result, Results
 from quorate.tree.sessions.sessions import Session
@@ -92,7 +95,12 @@ def once_handler(handlers: Mapping[int, Handler], of_level_2: Mapping[int, Handl
             if is_pipelined and serial - 1 not in results.by_serial:
                 refuse_behind_a_gap()
             txn.is_put_off = False
-            answer = _perform(write, state, txn, (frames, at + _INNER_AT, stop, xid))
+            try:
+                answer = _perform(write, state, txn, (frames, at + _INNER_AT, stop, xid))
+            except Cached:
+                if serial > PATIENT_SERIALS:
+                    raise Refused(ErrorCode.CACHED) from None
+                raise
             if not (is_ordered and txn.is_put_off):
                 kept = AUDITED + answer if state.is_audited else answer
                 results.keep(serial, Result(checksum, kept))

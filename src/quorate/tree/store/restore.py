@@ -41,6 +41,7 @@ from quorate.tree.store.snapshot import (
     KIND_FEEDS,
     KIND_GROUP,
     KIND_HEAD,
+    KIND_MARKS,
     KIND_PARKED,
     KIND_POLICY,
     KIND_RESULTS,
@@ -108,7 +109,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 read_level_2(state, payload[1:])
             elif kind == KIND_CUTS:
                 read_cuts(state, Reader(payload, 1))
-            elif kind in (KIND_GROUP, KIND_PARKED, KIND_POLICY, KIND_FEEDS):
+            elif kind in (KIND_GROUP, KIND_PARKED, KIND_POLICY, KIND_FEEDS, KIND_MARKS):
                 pieces.setdefault(kind, []).append(payload[1:])
             elif kind == KIND_END:
                 _read_rows(state, pieces)
@@ -144,6 +145,8 @@ def _read_rows(state: State, pieces: dict[int, list[bytes]]) -> None:
             state.group = read_group(state.znodes, state.parking, reader)
         elif kind == KIND_FEEDS:
             state.feed_key = reader.data
+        elif kind == KIND_MARKS:
+            state.cache_marks.read(reader)
         elif kind == KIND_POLICY:
             state.gate.adopt(read_policy(reader))
         else:

@@ -25,9 +25,10 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
     kind 10    = a piece of ``Parking.rows``                        not in a group, if any wait
     kind 11    = the access policy (``protocol/access.py``)         one, once it has been set
     kind 12    = the key of cursors (``tree/watching/feeds.py``)         one, after the first feed
+    kind 13    = a piece of the marks (``tree/caches/marks.py``)    if a cache has a copy
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
-Blocks of other kinds than 8 and 10 hold whole records. The counts at the end tell a truncated
+Blocks of other kinds than 8, 10 and 13 hold whole records. The counts at the end tell a truncated
 snapshot from a whole one; a snapshot contains no watches, which are local.
 """
 
@@ -68,6 +69,7 @@ KIND_CUTS: Final = 9
 KIND_PARKED: Final = 10
 KIND_POLICY: Final = 11
 KIND_FEEDS: Final = 12
+KIND_MARKS: Final = 13
 
 BLOCK: Final = Struct(">II")
 HEAD: Final = Struct(">12sHq")
@@ -257,7 +259,9 @@ class Capture:
     def _walk(self) -> Generator[bytes]:
         yield _block(KIND_HEAD, [HEAD.pack(MAGIC, VERSION, self._zxid)])
         for kind, table in self._tables.items():
-            if table:
+            if kind == KIND_MARKS:
+                yield from _blocks(kind, _pieces([table]))
+            elif table:
                 yield _block(kind, [table])
         yield from _blocks(self._rows[0], _pieces(self._rows[1]))
         yield from _blocks(KIND_SESSIONS, self._sessions.walk())

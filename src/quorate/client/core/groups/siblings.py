@@ -40,7 +40,8 @@ _SINGLE_NOW: Final = (
 _CHECK_MS: Final = 250
 _PING_XID: Final = INT.pack(Xid.PING)
 _SYNC: Final = int(OpCode.SYNC)
-_CLAIM: Final = int(OpCode.CLAIM)  # resent like a read, but it passes through the log
+_LOGGED: Final = (int(OpCode.CLAIM), int(OpCode.MARK))
+"""These are resent like reads, but they pass through the log."""
 _READ: Final = Kind.READ
 
 
@@ -281,7 +282,7 @@ class Sibling:
 
     def before_read(self, request: Request[Any]) -> None:
         """Send a sync, if the request that is sent next needs one."""
-        if request.kind is _READ and self.needs_sync() and request.opcode != _CLAIM:
+        if request.kind is _READ and self.needs_sync() and request.opcode not in _LOGGED:
             self._synced_receipts = self._siblings.receipts - self._own_receipts
             if request.opcode != _SYNC:
                 self._core.traffic.sync()

@@ -7,19 +7,24 @@ The rules are in ``client/core/recipes/cache.py``.
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Self, TypeVar
 
-from quorate.client.caching import ADVICE, Caching
+from quorate.client.caching import Caching
 from quorate.client.config.address import Duration, encode_path
-from quorate.client.core.recipes.cache import Writer, lock_of
+from quorate.client.core import cache_marks
+from quorate.client.core.draft import Draft
+from quorate.client.core.put_off import RECALL_PAUSE_MAX_MS, next_pause_ms
+from quorate.client.core.recipes.cache_lock import LOCKS, Writer, lock_of, survey_of
 from quorate.client.core.recipes.participant import RETRY_MS, Participant
-from quorate.client.core.requests import encode_acl
+from quorate.client.core.requests import Multi, Request, encode_acl
 from quorate.client.driver import CLOCK_CHECK_MS, abandoning
 from quorate.client.errors import (
+    ExpiredBefore,
     HoldLostBefore,
     NoAuth,
     NodeExists,
     NoNode,
+    Refused,
     TimedOutBefore,
     TimedOutUnreachable,
     shown_path,
@@ -30,7 +35,7 @@ from quorate.client.races import Races
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import resolved
-from quorate.client.sync.transaction import Result, Transaction
+from quorate.client.sync.transaction import Result, Transaction, discover_service
 from quorate.client.values import AclEntry, Stat, Znode, inherits
 from quorate.errors import UsageError
 
@@ -38,6 +43,19 @@ if TYPE_CHECKING:
     from quorate.client.sync.client import Client
 
 T = TypeVar("T")
+
+_ADVICE: Final = (
+    f"caches of 0.3.0 may have copies, so a write must create its lock below a path {LOCKS} "
+    "(docs/reference/caches.md#older-caches)"
+)
+
+
+class _InSession(Transaction):
+    """A write that is not carried over to a new session, which may be in a restored cluster."""
+
+    def _send(self, draft: Draft, multi: Multi) -> list[str | Stat | None]:
+        multi.is_bound = True
+        return super()._send(draft, multi)
 
 
 class _Leaving:
@@ -55,7 +73,7 @@ class _Leaving:
 
 
 class Cache:
-    """A local copy of one znode, which any client's write through a cache invalidates first.
+    """A local copy of one znode, which any client's write invalidates first.
 
     Made by ``Client.cache``; use it from as many threads as you like.
     """
@@ -68,7 +86,7 @@ class Cache:
             encode_acl(acl)  # to refuse a bad one now
         self._client, self._engine, self._acl = client, engine, acl
         self._lock = lock_of(self._wire_path)
-        self._root = root
+        self._root, self._paused_ms = root, 0
         self._begin()
 
     def _begin(self) -> None:
@@ -76,7 +94,7 @@ class Cache:
         weakref.finalize(self, self._caching.close).atexit = False  # exit handlers may read
 
     def get(self, *, timeout_ms: Duration | None = None) -> Znode | None:
-        """The znode, or None if missing. It reflects every completed write through any cache.
+        """The znode, or None if missing. It reflects every completed write, whoever made it.
 
         Raises:
             Unreachable: the copy may be stale, and no node answers in time.
@@ -84,8 +102,9 @@ class Cache:
         self._caching.require_open()
         core, engine, due_ms = self._caching.core, self._engine, self._engine.due(timeout_ms)
         if core is not None and not engine.is_forked and core.core in engine.cores:
-            if self._engine.now_ms() - core.core.now_ms > 2 * CLOCK_CHECK_MS:
-                engine.sleep(0)  # or a busy loop of reads would block invalidations
+            if (now_ms := engine.now_ms()) - self._paused_ms > 2 * CLOCK_CHECK_MS:
+                self._paused_ms = now_ms
+                engine.sleep(0)  # or a busy loop of reads would block recalls
             if (copy := core.copy) is not None and copy.is_valid(self._engine.now_ms()):
                 return copy.znode
         return engine.with_driver(partial(self._caching.read, due_ms))
@@ -98,7 +117,7 @@ class Cache:
         if_unchanged: Znode | Stat | None = None,
         timeout_ms: Duration | None = None,
     ) -> Stat:
-        """As ``Client.set``, once every cache has dropped its copy or lost its lease.
+        """As ``Client.set``, but the client's other calls go on while it waits for caches.
 
         Without a condition, a missing znode is created, with its parents.
         """
@@ -126,7 +145,7 @@ class Cache:
         missing_ok: bool = False,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """As ``Client.delete``, once every cache has dropped its copy or lost its lease."""
+        """As ``Client.delete``, but the client's other calls go on while it waits for caches."""
         try:
             self._write(
                 lambda it: it.delete(self.path, version=version, if_unchanged=if_unchanged),
@@ -150,11 +169,75 @@ class Cache:
         return created.stat
 
     def _write(self, add: Callable[[Transaction], Result[T]], due_ms: int | None) -> T:
-        """Take the cache's lock exclusively, which invalidates all copies, and commit a write.
-
-        The transaction checks the hold, so even an abandoned write cannot apply after the release.
-        """
+        """Wait for the caches, then write. At the nodes, all later requests would wait too."""
         add(self._client.transaction())  # a bad argument raises before any cache is disturbed
+        races = Races(self._engine, due_ms)
+        while True:
+            self._caching.require_open()
+            require_holds(f"write {shown_path(self.path)}")
+            if self._needs_lock(due_ms):
+                return self._write_under_lock(add, due_ms)
+            self._recall(due_ms)
+            try:
+                left_ms = self._engine.left(due_ms)
+                with _InSession(self._engine, self._root, None, left_ms) as it:
+                    result = add(it)
+            except ExpiredBefore:
+                if races.is_over():
+                    raise
+            else:
+                return result.value
+
+    def _ask(self, request: Request[T], due_ms: int | None) -> T:
+        request.due_ms = due_ms
+        return self._engine.call(request)
+
+    def _recall(self, due_ms: int | None) -> None:
+        """Wait until no cache has a mark on the znode."""
+        pause_ms, blocker = 1, None
+        try:
+            while True:
+                blocker = self._ask(cache_marks.recall(self._wire_path, self.path), due_ms)
+                if blocker is None:
+                    return
+                pause_ms, drawn_ms = next_pause_ms(
+                    pause_ms, self._engine.random, RECALL_PAUSE_MAX_MS
+                )
+                self._engine.sleep(drawn_ms)
+                self._caching.require_open()
+        except TimedOutBefore:
+            if blocker is None:
+                raise
+        raise self._still_waiting(blocker, "the leases from before a restore")
+
+    def _still_waiting(self, note: bytes, otherwise: str) -> TimedOutBefore:
+        who = f"the cache in {note[:100].decode(errors='replace')!r}" if note else otherwise
+        where = f"{shown_path(self.path)} was not written"
+        return TimedOutBefore(f"{where}: still waiting for {who} after timeout_ms")
+
+    def _needs_lock(self, due_ms: int | None) -> bool:
+        """Whether a cache of 0.3.0 may have a copy, or get one, under a lock in any group."""
+        engine, unseen = self._engine, None
+        if not (engine.router or engine.core.is_own or engine.core.is_foreign):
+            discover_service(engine, due_ms)
+        if engine.core.is_foreign:
+            return True
+        at = self._wire_path
+        while True:
+            try:
+                survey = self._ask(survey_of(self._wire_path, at), due_ms)
+            except Refused, UsageError:
+                return True
+            unseen = [lock for lock in unseen or survey.unseen if lock in survey.unseen]
+            if not survey.is_closed or at in unseen:  # the latter while it moves
+                return True
+            if not unseen:
+                self._lock = lock_of(self._wire_path)
+                return False
+            at = unseen[0]
+
+    def _write_under_lock(self, add: Callable[[Transaction], Result[T]], due_ms: int | None) -> T:
+        """The transaction checks the hold, so even an abandoned write cannot follow the release."""
         races, redirections = Races(self._engine, due_ms), 0
         while True:
             self._caching.require_open()
@@ -165,6 +248,8 @@ class Cache:
             try:
                 with _Leaving(self._engine, writer):
                     if self._acquire(writer, due_ms):
+                        if not self._engine.core.is_foreign:
+                            self._recall(due_ms)
                         hold, left_ms = Hold(self._engine, writer), self._engine.left(due_ms)
                         with self._client.transaction(under=hold, timeout_ms=left_ms) as it:
                             result = add(it)
@@ -194,23 +279,21 @@ class Cache:
         except NoAuth as error:
             if writer.is_redirected:
                 return False
-            raise NoAuth(f"{where}: {error}; {ADVICE}", error.path) from None
+            raise NoAuth(f"{where}: {error}; {_ADVICE}", error.path) from None
         except TimedOutBefore as error:
             if isinstance(error, TimedOutUnreachable) or not writer.was_blocked:
                 reason = f"{where}: the service did not answer, or take a write, in time"
                 raise TimedOutUnreachable(reason) from error
             if due_ms is None:
                 return False
-            note = writer.blocker[:100].decode(errors="replace")
-            who = f"the cache in {note!r}" if note else "an earlier write"
-            raise TimedOutBefore(f"{where}: still waiting for {who} after timeout_ms") from None
+            raise self._still_waiting(writer.blocker, "an earlier write") from None
 
     def close(self) -> None:
         """Drop the copy and refuse further calls, so that no write waits for this cache."""
         self._caching.close()
         self._generation = self._engine.generation
-        if (core := self._caching.core) is not None and core.reader and not core.reader.error:
-            self._engine.leave(core.reader)
+        if (core := self._caching.core) is not None and core.is_marked:
+            self._engine.leave(core)
 
     def __enter__(self) -> Self:
         if self._caching.is_closed and self._generation != self._engine.generation:

@@ -1,0 +1,25 @@
+"""How a cache marks its znode, and how a node recalls the copy (``tree/caches/marks.py``).
+
+    request     string path | int step | long token | string note
+    TAKE        -> int lease in ms, or 0 for no mark | long mzxid | int aversion
+    DROP        -> nothing
+    RECALL      -> boolean a write would wait | string note of a cache that it would wait for
+
+A token tells the caches of one session apart, and a note names the process. Each step passes
+through the log, and may be repeated. A recall is an event of type ``RECALL_EVENT``, whose path is
+the token and then the znode's path.
+"""
+
+from struct import Struct
+from typing import Final
+
+TAKE: Final = 0
+DROP: Final = 1
+RECALL: Final = 2
+
+RECALL_EVENT: Final = 0x7176
+NOTE_BYTES_MAX: Final = 100
+
+TAKEN: Final = Struct(">iqi")
+MISSING: Final = (-1, -1)
+"""The mzxid and aversion of a znode that does not exist."""
