@@ -126,7 +126,7 @@ class ParkingStateMachine:
             adopted = group.released.pop()
             if adopted.session_id in self._tree.sessions:  # or a freed write has claimed it
                 self._tracker.attached(adopted.session_id, adopted.timeout_ms)
-        if marks.is_freed:  # by a request that was parked at a lock
+        if self._state.cache_marks.is_freed:  # by a request that was parked at a lock
             self.resume_freed(date_ms)
 
     def _apply(

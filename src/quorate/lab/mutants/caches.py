@@ -3,9 +3,10 @@
 from typing import Any
 
 from quorate.client.core import requests
-from quorate.client.core.recipes.cache import CacheCore, Copy, Writer
-from quorate.client.core.recipes.participant import Stage
+from quorate.client.core.recipes.cache import CacheCore, Copy
 from quorate.lab.mutants.mutant import Group
+from quorate.tree.caches import marks
+from quorate.tree.state import State
 
 GROUP = Group("caches", workload="caches", faults=("none",))
 
@@ -13,21 +14,37 @@ _CHUBBY = "Chubby §2.7"
 
 
 @GROUP.mutant(Copy, "is_valid", _CHUBBY)
-def serves_a_copy_without_a_clock(self: Copy, _now_ms: int) -> bool:
+def serves_a_copy_without_a_clock(_self: Copy, _now_ms: int) -> bool:
     """A cache reads the clock before it serves a copy, since its process may have been paused."""
-    return self.reader.stage is Stage.HOLDING
+    return True
 
 
-@GROUP.mutant(Copy, "is_valid", _CHUBBY)
-def serves_a_recalled_copy(self: Copy, now_ms: int) -> bool:
-    """A copy ends with the hold under which it was read."""
-    return now_ms < self.until_ms
+@GROUP.mutant(CacheCore, "_on_recall", _CHUBBY)
+def serves_a_recalled_copy(self: CacheCore) -> None:
+    """A cache drops its copy before its mark."""
+    self.is_marked = False
+
+
+@GROUP.mutant(CacheCore, "_keep", _CHUBBY)
+def keeps_a_copy_without_a_mark(
+    original: Any, self: CacheCore, znode: Any, taken: Any, asked_ms: int
+) -> None:
+    """A cache keeps no copy if it is refused a mark."""
+    original(self, znode, taken._replace(lease_ms=self.core.session.timeout_ms), asked_ms)
+
+
+@GROUP.mutant(CacheCore, "_keep", _CHUBBY)
+def counts_a_lease_from_the_answer(
+    original: Any, self: CacheCore, znode: Any, taken: Any, _asked_ms: int
+) -> None:
+    """A copy's lease counts from the request, since the answer may be late."""
+    original(self, znode, taken, self.core.now_ms)
 
 
 @GROUP.mutant(CacheCore, "_sync", _CHUBBY)
-def fills_the_cache_without_a_sync(_self: CacheCore) -> Any:
-    """A sync precedes each read of a cache, since its node may lag."""
-    return ()
+def fills_the_cache_without_a_sync(self: CacheCore) -> Any:
+    """A sync precedes a cache's read without a mark, since its node may lag."""
+    return requests.exists(b"/", self.parent)
 
 
 @GROUP.mutant(CacheCore, "_reply", _CHUBBY)
@@ -36,19 +53,18 @@ def shares_a_read_that_has_begun(original: Any, self: CacheCore, _: int, it: Any
     original(self, self._asked, it)
 
 
-@GROUP.mutant(Writer, "_is_blocked_by", _CHUBBY)
-def writes_without_waiting_for_caches(_self: Writer, _ahead: Any) -> bool:
-    """A write waits until every cache has let go or lost its lease."""
-    return False
+@GROUP.mutant(State, "await_caches", _CHUBBY)
+def writes_without_waiting_for_caches(_self: State, _session: Any, _path: bytes) -> None:
+    """Any write waits until every cache has dropped its copy or lost its lease."""
 
 
-@GROUP.mutant(Writer, "guard", _CHUBBY)
-def writes_past_caches_without_the_guard(_self: Writer) -> Any:
-    """A write through a cache is refused once its hold is over."""
-    return requests.check(b"/", "/", None)
+@GROUP.mutant(marks.Leases, "ended", _CHUBBY)
+def ends_a_mark_early(original: Any, self: marks.Leases, path: bytes, time_ms: int) -> Any:
+    """A mark lasts as long as the lease that its cache was told."""
+    return original(self, path, time_ms + 1_000)
 
 
-@GROUP.mutant(Writer, "_invalidate", _CHUBBY)
-def recalls_no_copy(_self: Writer, _names: list[str]) -> Any:
-    """A writer tells the caches ahead of it to let go."""
-    return ()
+@GROUP.mutant(marks.Leases, "ended", _CHUBBY)
+def ends_no_mark(_self: marks.Leases, _path: bytes, _time_ms: int) -> Any:
+    """The mark of a cache that is gone ends with its lease."""
+    return []
