@@ -1,4 +1,4 @@
-"""Every state that one group's tree has had, as the oracle for feeds.
+"""Every state that one group's tree has had, as the oracle for feeds and caches.
 
 It reads the tree of whichever node applies a batch first, and learns from ``State.listen`` when to
 look. It uses neither the ring nor the events of watches, from which the ring is filled.
@@ -125,6 +125,11 @@ class ZnodeHistory:
     def awaits_founding(self) -> bool:
         """Whether the tree has had no transaction as a group."""
         return not self.periods or self.periods[-1].shards is None
+
+    def versions_of(self, path: str, after: int) -> list[Znode | None]:
+        """What a znode has been since this zxid, in order."""
+        versions = self._versions.get(path, [])
+        return [it and it.znode for zxid, it in versions if zxid > after]
 
     def view(self, zxid: int, top: str, who: str) -> dict[str, Znode]:
         """What the ACLs let a client find from ``top`` down, parents first; do not modify it."""

@@ -23,6 +23,7 @@ _IN_PLACE_OF_CELLS = {
     4: "idempotency-in-groups",
     6: "operated-jobs",
     9: "feeds-in-groups",
+    10: "caches-in-groups",
 }
 """These take such places in the round, so that all other seeds keep their workloads."""
 

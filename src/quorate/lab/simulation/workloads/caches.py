@@ -11,52 +11,62 @@ Invariant: when the faults end, every call must end, and every cache must get a 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from quorate.client import Cache, Client
+from quorate.client.core.effects import SessionSettings
 from quorate.client.core.recipes.cache import CacheCore
 from quorate.client.core.recipes.participant import Participant
 from quorate.client.values import OPEN_ACL, Znode
+from quorate.errors import UsageError
+from quorate.lab.simulation.checks.znode_history import RecordedStateMachine, ZnodeHistory
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess
+from quorate.lab.simulation.model.host import Host
 from quorate.lab.simulation.properties import liveness, safety
+from quorate.lab.simulation.workloads.groups.programs import Program
+from quorate.lab.simulation.workloads.groups.workload import GroupsWorkload
 from quorate.lab.simulation.workloads.programs import PROCESS_STEPS, ProgramWorkload
 from quorate.lab.simulation.workloads.small_recipes import VERBS, SmallRecipes
 from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
 from quorate.protocol.cache_marks import MISSING
+from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.tree.tree import Tree
 
-PATH: Final = "/cached"
+TOP: Final = "/cached"
+PATH: Final = f"{TOP}/value"
 
 
 async def _replace(client: Client, *, timeout_ms: float | None) -> None:
     async with client.transaction(timeout_ms=timeout_ms) as it:
         it.delete(PATH)
         it.create(PATH, b"")
+        it.set("/", b"")  # which may be in another group
 
 
 _THROUGH_CACHE: Final = ("set", "set", "set", "delete")
 _PLAIN: Final[dict[str, Callable[..., Awaitable[object]]]] = {
     "put": partial(Client.set, path=PATH, data=b""),
-    "create": partial(Client.create, path=PATH, data=b""),
+    "create": partial(Client.create, path=PATH, data=b"", make_parents=True),
     "remove": partial(Client.delete, path=PATH),
     "permit": partial(Client.set_acl, path=PATH, acl=OPEN_ACL),
     "replace": _replace,
 }
 STEPS: Final = PROCESS_STEPS.extended(
-    {"get": "", "reopen": "", **dict.fromkeys((*_THROUGH_CACHE, *_PLAIN), "wait="), **VERBS}
+    {"get": "", "reopen": "", "move": "NUMBER", **VERBS}
+    | dict.fromkeys((*_THROUGH_CACHE, *_PLAIN), "wait="),
+    NUMBER="[1-9]",
 )
 _GET: Final = STEPS(["get"])
 
 
-def _state_in(tree: Tree) -> tuple[int, int]:
-    znode = tree.znodes.get(PATH.encode())
-    return MISSING if znode is None else (znode.mzxid, znode.aversion)
+def _state_of(znode: Znode | None) -> tuple[int, int]:
+    return MISSING if znode is None else (znode.stat.mzxid, znode.stat.aversion)
 
 
 class _Plan(StepPlan):
@@ -69,7 +79,7 @@ class _Plan(StepPlan):
             (self._get, (100,)),
             (self._set, (300, 900)),
             (self._hit, (700, 2_000)),
-            (self._use_recipe, (300, 600)),
+            (self._move if scenario.groups > 1 else self._use_recipe, (300, 600)),
         ):
             for _ in range(scenario.duration_us // (rng.pick(gaps_ms) * MS)):
                 draw(rng.draw(scenario.duration_us), self._client())
@@ -93,6 +103,9 @@ class _Plan(StepPlan):
         self._add(at_us, client, verb + wait)
         for _ in range(rng.draw(8)):
             self._get(at_us + rng.draw(60 * MS), self._client())
+
+    def _move(self, at_us: int, client: int) -> None:
+        self._add(at_us, client, f"move {self._rng.between(1, self._scenario.groups)}")
 
     def _use_recipe(self, at_us: int, client: int) -> None:
         verb = self._rng.pick((*VERBS, "add"))
@@ -126,30 +139,44 @@ class CachesWorkload(ProgramWorkload):
         self._states = [MISSING]  # each mzxid and aversion that the znode has had
         self._lost: list[tuple[int, int]] = []  # the last state of each lost cluster
         self._restored_at = 0  # where the states after the latest restore begin
-        self._zxid = 0
+        self._histories = [ZnodeHistory(each.group) for each in stage.clusters]
+        self._zxids = [0] * len(stage.clusters)  # up to which each history is in those states
         self._due_us = 0  # counts from the first look, which a joining node can put off
+
+    def _watch(self, host: Host, server: CoordinationServer) -> None:
+        replica, history = server.replica, self._histories[host.group - 1]
+        state = server.service.tree.state
+        recorded: Any = RecordedStateMachine(replica.state_machine, state, history)
+        replica.state_machine = recorded
 
     def _on_restored(self, tree: Tree) -> None:
         """A copy that the backup does not know may be served until its lease ends."""
+        znode = tree.znodes.get(PATH.encode())
         self._lost.append(self._states[-1])
-        self._states.append(_state_in(tree))
+        self._states.append(MISSING if znode is None else (znode.mzxid, znode.aversion))
         self._restored_at = len(self._states)
         self._recipes.on_restored(tree)
         super()._on_restored(tree)
 
     def _on_tree(self, tree: Tree) -> None:
-        """Note a change of the znode."""
-        if tree.zxid > self._zxid:
-            self._zxid = tree.zxid
-            if (state := _state_in(tree)) != self._states[-1]:
-                self._states.append(state)
-                if not tree.state.withholds:
-                    self._lost.clear()
-                for process, cache in self._open_caches():
-                    self._serves(process, cache)
-                    if process.route.rng.chance(0.5):  # while its node may still lag
-                        process.spawn(self._perform, process, _GET)
-        super()._on_tree(tree)
+        """Note the changes of the znode."""
+        group, before = tree.state.group, len(self._states)
+        at = group.number - 1 if group else 0
+        if (history := self._histories[at]).zxid == tree.zxid > self._zxids[at]:
+            versions = history.versions_of(PATH, self._zxids[at])
+            self._zxids[at] = tree.zxid
+            if group is None or group.owns(PATH.encode()):
+                for state in map(_state_of, versions):
+                    self._states += [state] * (state != self._states[-1])
+        if len(self._states) > before:
+            if not tree.state.withholds:
+                self._lost.clear()
+            for process, cache in self._open_caches():
+                self._serves(process, cache)
+                if process.route.rng.chance(0.5):  # while its node may still lag
+                    process.spawn(self._perform, process, _GET)
+        if not self.has_groups:
+            super()._on_tree(tree)
 
     def _start(self, client: int) -> ClientProcess:
         process = super()._start(client)
@@ -170,6 +197,11 @@ class CachesWorkload(ProgramWorkload):
                 self._cache_cores.pop(process, None)
                 self._caches[process] = process.client.cache(PATH)
                 await cache.close()
+            elif step.verb == "move":
+                with suppress(UsageError):
+                    await process.client.ensure(TOP)
+                    await process.client.move(TOP, group=int(step.name))
+                    self._counts["moves"] += 1
             elif step.verb in VERBS:
                 await self._recipes.perform(process, step)
             else:
@@ -214,8 +246,7 @@ class CachesWorkload(ProgramWorkload):
         self, process: ClientProcess, znode: Znode | None, oldest: int
     ) -> str | None:
         """A cache gives the znode, or its absence, as it was at some moment during the call."""
-        seen = MISSING if znode is None else (znode.stat.mzxid, znode.stat.aversion)
-        allowed = self._states[oldest:] + self._lost
+        seen, allowed = _state_of(znode), self._states[oldest:] + self._lost
         return None if seen in allowed else f"{process.name} gets {seen}, not one of {allowed}"
 
     # ---- the end -------------------------------------------------------------------------------
@@ -239,7 +270,10 @@ class CachesWorkload(ProgramWorkload):
         )
 
     def _have_filled(self) -> bool:
-        return not any(self._unfinished()) and super().is_settled()
+        return not any(self._unfinished()) and self._are_equal()
+
+    def _are_equal(self) -> bool:
+        return super().is_settled()
 
     def check(self) -> None:
         while not self.is_settled() and self._world.now_us < self._due_us:
@@ -254,3 +288,34 @@ class CachesWorkload(ProgramWorkload):
 
     def describe(self) -> str:
         return "\n".join([super().describe(), *self._unfinished()])
+
+
+class CachesInGroupsWorkload(CachesWorkload, GroupsWorkload):
+    """The same programs; of the ``groups`` workload it has only the nodes and their supervisors."""
+
+    usual_duration_us = 3 * SECOND
+    parse_step = STEPS
+
+    def enter(self, stage: Stage) -> None:
+        super().enter(stage)
+        for cluster, history in zip(stage.clusters, self._histories, strict=True):
+            cluster.needs_all_nodes = history.awaits_founding
+
+    def _settings(self, host: Host) -> ServerSettings:
+        return GroupsWorkload._settings(self, host)  # noqa: SLF001
+
+    def _session_settings(self, options: Mapping[str, int]) -> SessionSettings:
+        return super()._session_settings(options)._replace(endpoints=self._space.endpoints[1])
+
+    def _set_up(self, program: Program) -> None:
+        """The writers create what they need."""
+        program.process.strike("close", 0)
+
+    def _on_settled(self, subject: str, result: str) -> None:  # noqa: ARG002
+        self._counts[f"supervisor_{result}"] += 1
+
+    def _are_equal(self) -> bool:
+        return all(
+            len({host.core.service.tree.digest() for host in each.members()}) == 1
+            for each in self._clusters
+        )

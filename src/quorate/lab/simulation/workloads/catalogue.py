@@ -82,6 +82,10 @@ _WORKLOADS: dict[str, tuple[str, str]] = {
         "feeds.workload:FeedsInGroupsWorkload",
         "several clusters: the same, while the subtree moves",
     ),
+    "caches-in-groups": (
+        "caches:CachesInGroupsWorkload",
+        "several clusters: a cache, while its znode moves",
+    ),
 }
 
 
