@@ -38,6 +38,7 @@ COMMANDS = {
     "object-costs": "2 min     CPU of a command in a node; pauses of an upgrade of 100,000 objects",
     "user-classes": "90 s      the rate of a user's class in a runner, against another checkout",
     "idle": "4 min     CPU of 1,000 idle jobs, caches or merging values; of a hold in a long queue",
+    "caches": "1 min     a write that 50 caches must hear of, beside a plain write and 50 reads",
     "dns-departure": "30 s      how long a killed member stays in the DNS answers, against 1 s",
     "read-modes": "10 min    what fresh reads cost readers, writers and a failover",
     "recording": "80 s      what --record costs, and whether its replay has the node's digest",

@@ -11,6 +11,7 @@ from quorate.objects.wire import DESCRIBE, FORGET, REQUEST_HEAD, SAVED, WITHDRAW
 from quorate.protocol import cut_turns, cuts, extensions, feeds, groups, merging, moves
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.access import ANY_OLDER, Grant, Policy, Question, encode_policy
+from quorate.protocol.cache_marks import RECALL, TAKE
 from quorate.protocol.directory import Servers, encode_directory
 from quorate.protocol.jute import INT, LONG, encode_strings
 from quorate.protocol.jute import encode_buffer as text
@@ -136,6 +137,7 @@ def _at_path(path, scene):
         Op.LIST: [name + text(b""), name + text(groups.STAT_CURSOR)],
         Op.COUNT: [name],
         Op.START_FEEDS: [name],
+        Op.MARK: [name + INT.pack(step) + never + text(b"") for step in (TAKE, RECALL)],
         Op.FEED: [name + feeds.QUESTION.pack(1, 1, it, b"", 0) for it in (feeds.CLOSING, 0)],
         Op.CLAIM: [never + none + encode_strings([path])],
         Op.RESHARD: [

@@ -15,7 +15,6 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
-from quorate.protocol.cache_layout import is_hold
 from quorate.protocol.lock_grants import BLOCKED, GRANTED, UNDECIDED
 from quorate.protocol.recipe_layout import (
     BREAKABLE,
@@ -38,12 +37,9 @@ SHARED_ENDING: Final = SHARED.encode()
 
 
 def seen_by_kazoo(path: bytes, level: int) -> bytes:
-    """The path that a sequential znode gets before its number, if this ends in ``SHARED_ENDING``.
-
-    Caches keep their names: kazoo is not among them, and a writer of release 0.3.0 must know them.
-    """
+    """The path that a sequential znode gets before its number, if this ends in ``SHARED_ENDING``."""
     is_own = path.startswith(BREAKABLE.encode(), path.rfind(b"/") + 1)
-    if is_own and level >= LEVEL_WITH_BROKEN_HOLDS and not is_hold(path):
+    if is_own and level >= LEVEL_WITH_BROKEN_HOLDS:
         return path + FOR_KAZOO.encode()
     return path
 

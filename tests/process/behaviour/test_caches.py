@@ -6,21 +6,15 @@ import pytest
 
 import quorate
 from quorate import CREATOR_ACL, READ_ACL
-from quorate.client.core.recipes.cache import LOCKS, lock_of
-from quorate.protocol.cache_layout import lock_below
 from support.behaviour import behaviour
 
 PATH = "/app/value"
 
 
-async def move(site):
-    """The locks of caches lie outside every chroot."""
-    await site.move()
-    await site.move(root=site.cluster.top + LOCKS)
-
-
 async def from_memory(site, cache):
-    """Wait until a read needs no time, and return it."""
+    """Wait until a read needs no time, and return it. On ZooKeeper, every read asks."""
+    if cache._engine.core.is_foreign:
+        return await cache.get()
 
     async def read():
         await cache.get()
@@ -45,7 +39,7 @@ async def race(site, writing, caches):
     try:
         for number in range(1, 25):
             if number == 12:
-                await move(site)
+                await site.move()
             await writing.set(b"%d" % number)
             written = number
             assert {int((await cache.get()).data) for cache in caches} == {number}
@@ -68,7 +62,7 @@ async def test_callers_chroots_and_caches_of_one_client_agree(site, ann, bob):
 
 @behaviour("zookeeper", short="secured-blocking")
 async def test_conditions_errors_and_plain_writes(site, ann, bob):
-    """A refused write changes nothing, and a plain one arrives by the watch."""
+    """A refused write changes nothing, and a plain one is seen at once."""
     cache = ann.cache(PATH)
     await cache.delete(missing_ok=True)
     with pytest.raises(quorate.NoNode):
@@ -79,31 +73,22 @@ async def test_conditions_errors_and_plain_writes(site, ann, bob):
     with pytest.raises(quorate.BadVersion):
         await cache.delete(version=0)
     assert (await from_memory(site, cache)).data == b"1"
-    await move(site)
+    await site.move()
     await ann.set(PATH, b"own")
     assert (await cache.get()).data == b"own"
     await bob.delete(PATH)
-
-    async def is_gone():
-        return await cache.get() is None
-
-    await site.until(is_gone)
+    assert await cache.get() is None
 
 
 @behaviour("zookeeper")
-async def test_a_closed_or_dropped_cache_lets_go(site, ann):
+async def test_a_closed_or_dropped_cache_lets_go(site, ann, bob):
     """After its own end or its client's, it serves nothing."""
-    outside, lock = await site.connect(root=""), lock_of(f"{site.root}{PATH}".encode())
-    if site.cluster.top:
-        lock = lock_below(site.cluster.top.encode(), lock.encode()).decode()
     await ann.ensure("/app")
     async with ann.cache(PATH) as closed:
         await from_memory(site, closed)
-        await outside.sync(lock)
-        await move(site)
-        assert len(await outside.lock(lock).contenders()) == 1
+        await site.move()
     await ann.cache(PATH).get()
-    await site.queued(outside, lock, 0)
+    await bob.create(PATH)
     with pytest.raises(quorate.ClientClosed):
         await closed.get()
     async with ann.cache(PATH) as cache:
@@ -121,7 +106,7 @@ async def test_a_cache_gives_only_the_rights_of_the_acl(site, ann, bob):
     await ann.cache(PATH, acl=[*READ_ACL, *CREATOR_ACL]).set(b"1")
     cache = bob.cache(PATH)
     assert (await from_memory(site, cache)).data == b"1"
-    await move(site)
+    await site.move()
     with pytest.raises(quorate.NoAuth):
         await cache.set(b"2")
     await ann.set_acl(PATH, CREATOR_ACL)

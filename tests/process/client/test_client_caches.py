@@ -8,10 +8,9 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from kazoo.client import KazooClient
 
 import quorate
-from quorate import CREATOR_ACL
-from quorate.client.core.recipes.cache import LOCKS, lock_of
 from support.harness import PATIENCE, environment, wait_until
 from support.signals import send_signal
 
@@ -42,29 +41,6 @@ def bob(hosts):
         yield client
 
 
-def race(writing, caches):
-    """Two threads read each cache while numbers are written; none sees an outdated one."""
-    written, done = 0, threading.Event()
-
-    def read(cache):
-        while not done.wait(0.001):
-            least = written
-            assert int(cache.get().data) >= least
-
-    writing.set(b"0")
-    with ThreadPoolExecutor(2 * len(caches)) as pool:
-        readers = [pool.submit(read, cache) for cache in caches * 2]
-        try:
-            for number in range(1, 25):
-                writing.set(b"%d" % number)
-                written = number
-                assert {int(cache.get().data) for cache in caches} == {number}
-        finally:
-            done.set()
-    for reader in readers:
-        reader.result()
-
-
 def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, path):
     """The timeout names the process, and leaves the znode as it was."""
 
@@ -72,10 +48,6 @@ def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, p
         async with quorate.connect(hosts, session_timeout_ms=20_000) as ann:
             cache, other = ann.cache(path), bob.cache(path)
             assert await asyncio.gather(*(cache.get() for _ in range(500))) == [None] * 500
-            lock = lock_of(path.encode())
-            async with asyncio.timeout(PATIENCE):  # a read waits only briefly for its hold
-                while not (await ann.exists(lock) and await ann.children(lock)):
-                    await cache.get()
             with pytest.raises(quorate.TimedOutBefore, match=r"the cache in '.*:\d+'"):
                 other.set(b"never", timeout_ms=2_000)
             assert (other.get(), await cache.get()) == (None, None)
@@ -191,16 +163,42 @@ def test_a_fork_while_the_client_first_lends_its_socket_leaves_no_lock(server):
     assert subprocess.check_output(command, env=environment(), timeout=PATIENCE) == b"0\n"
 
 
-def test_a_client_that_is_shut_out_of_the_locks_reads_without_a_copy(server, caplog):
-    """It is told once, and cannot write past the other caches."""
-    with (
-        quorate.connect_sync(server.hosts, auth=ANN) as ann,
-        quorate.connect_sync(server.hosts) as bob,
-    ):
-        ann.create(LOCKS, acl=CREATOR_ACL)
-        cache = bob.cache("/a")
-        assert cache.get() is None
-        race(ann.cache("/a"), [cache, ann.cache("/a")])
-        with pytest.raises(quorate.NoAuth, match=r"/a was not written.*caches\.md"):
-            cache.delete()
-    assert caplog.text.count("asks the service at each read") == 1
+def test_kazoo_outwaits_a_reader_with_a_longer_timeout(server):
+    """It keeps its connection, and its writes keep their order."""
+
+    async def main(kazoo):
+        async with quorate.connect(server.hosts, session_timeout_ms=6_000) as ann:
+            cache = ann.cache("/a")
+            assert await cache.get() is None
+            first, second = kazoo.create_async("/a", b"new"), kazoo.create_async("/a/b")
+            assert (first.get(PATIENCE), second.get(PATIENCE)) == ("/a", "/a/b")  # blocks the loop
+            assert (await cache.get()).data == b"new"
+
+    kazoo, states = KazooClient(server.hosts, timeout=2), []
+    kazoo.start(PATIENCE)
+    try:
+        kazoo.add_listener(states.append)
+        kazoo.create("/alive", ephemeral=True)
+        asyncio.run(main(kazoo))
+        assert (bool(kazoo.exists("/alive")), states) == (True, [])
+    finally:
+        kazoo.stop()
+        kazoo.close()
+
+
+def test_a_blocking_client_writes_what_it_caches_from_any_thread(ann, path):
+    """A job's work runs in a thread of the client."""
+    cache, done = ann.cache(path), threading.Event()
+    cache.set(b"")
+
+    def write(_run=None):
+        for data in (b"1", b"2", b"3"):
+            cache.get()
+            ann.set(path, data)
+            assert cache.get().data == data
+        done.set()
+
+    write()
+    done.clear()
+    with ann.job(path + "-job", write, cron="* * * * * *"):
+        assert done.wait(PATIENCE)

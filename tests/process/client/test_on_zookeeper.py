@@ -13,6 +13,7 @@ from quorate.client.core import session
 from simulation.client import (
     test_caches,
     test_guards,
+    test_older_caches,
     test_outcomes,
     test_sessions,
     test_transactions,
@@ -24,7 +25,7 @@ from support.virtual_time import call_with_clients
 pytestmark = [pytest.mark.process, needs_zookeeper]
 
 TESTS = [
-    test_caches.test_a_writer_that_has_lost_its_turn_queues_again,
+    test_older_caches.test_a_writer_that_has_lost_its_turn_queues_again,
     test_caches.test_a_cancelled_write_leaves_nothing_stale_and_nothing_behind,
     test_guards.test_writes_in_a_block_have_their_plain_results_until_its_znode_is_deleted,
     test_outcomes.test_a_timeout_at_the_last_arrival_gives_both_parties_the_same_answer,

@@ -6,8 +6,7 @@ from contextlib import suppress
 import pytest
 
 import quorate
-from quorate.client.core.recipes.cache import LOCKS, lock_of
-from quorate.client.transaction import Transaction
+from quorate.client.core.recipes.cache_lock import lock_of
 from support.virtual_time import in_virtual_time, until
 
 
@@ -64,40 +63,21 @@ async def test_ch_7_a_znode_and_its_absence_are_served_from_memory(cluster):
 
 @pytest.mark.long
 @in_virtual_time(groups=2)
-async def test_caches_follow_their_znode_and_their_lock_between_groups(cluster, ann):
-    """The znode is a spread path in the end, and so is the parent of the locks."""
+async def test_caches_follow_their_znode_between_groups(cluster, ann):
+    """The znode's parent is a spread path in the end."""
 
     async def move(number):
         if number % 4 == 0:
-            await ann.move("/a" if number % 8 else LOCKS, group=2 - (number - 4) // 8 % 2)
+            await ann.move("/a", group=1 + number // 4 % 2)
 
     async with cluster.connect(cluster.hosts(2)) as bob:
         await race(ann.cache("/a/b"), [ann.cache("/a/b"), bob.cache("/a/b")], move)
-        await ann.spread(LOCKS)
         await ann.spread("/a")
         for path in ["/a", *(f"/a/{number}" for number in range(8))]:
             async with bob.cache(path) as cache:
-                await from_memory(cache)
+                await (cache.get() if path == "/a" else from_memory(cache))
                 await ann.cache(path).set(b"new")
                 assert (await cache.get()).data == b"new"
-
-
-@in_virtual_time()
-async def test_a_writer_that_has_lost_its_turn_queues_again(ann, bob, monkeypatch):
-    """The cache that has filled meanwhile is recalled too."""
-    cache, commit, seen = bob.cache("/late"), Transaction.commit, []
-    await cache.set(b"old")
-
-    async def late(self):
-        if not seen:
-            await bob.sync()
-            await bob.delete(lock_of(b"/late"), recursive=True, force=True)
-        seen.append((await cache.get()).data)
-        await commit(self)
-
-    monkeypatch.setattr(Transaction, "commit", late)
-    assert (await ann.cache("/late").set(b"new")).version == 1
-    assert (seen, (await cache.get()).data) == ([b"old", b"old"], b"new")
 
 
 @in_virtual_time()

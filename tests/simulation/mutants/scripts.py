@@ -243,11 +243,7 @@ SCRIPTS = {
         "workload tree; duration 6s; 1 0s open 600ms; 1 1s create /a 1; 1 1.1s sleep 4s; "
         "1 5.5s get /a"
     ),
-    # caches and merging values
-    "writes-past-caches-without-the-guard": (
-        "workload caches; duration 4s; 1 0.5s set; 1 1s set wait=2s late=200ms; 2 1.5s get; "
-        "2 2.5s get"
-    ),
+    # merging values
     "drops-updates-in-silence": (
         "workload merging; duration 6s; 1 1s update 1; 1 1.5s cut for=3s; 1 1.6s update 2; "
         "1 1.7s update 3; 2 2s seal"

@@ -4,7 +4,6 @@ import pytest
 
 from quorate.protocol import recipe_layout as layout
 from quorate.protocol import zookeeper_client as wire
-from quorate.protocol.cache_layout import FOLDER, common_lock
 from quorate.protocol.groups import TransactionId
 from quorate.replication.levels import LEVEL_WITH_BROKEN_HOLDS as LEVEL
 from quorate.tree.tree import Tree
@@ -28,14 +27,6 @@ def test_an_older_log_replays_as_it_was_applied(level):
     path = contend(Caller(tree), b"/l", layout.SHARED)
     Caller(tree).do(wire.delete(path))
     assert (path in tree.znodes) == (b"__rlock__lock__" in path) == (level == LEVEL)
-
-
-def test_the_hold_of_a_cache_keeps_its_name():
-    """A writer of release 0.3.0 recalls only the copies whose holds it knows to be shared."""
-    tree = Tree()
-    tree.begin_batch(0, LEVEL)
-    Caller(tree).do(wire.create(FOLDER))
-    assert contend(Caller(tree), common_lock(b"/a"), layout.SHARED)[:-10].endswith(b"__rlock__")
 
 
 def test_a_prepared_transaction_keeps_the_rules_of_its_level():

@@ -16,7 +16,7 @@ from quorate.client.core.draft import Draft
 from quorate.client.core.put_off import RECALL_PAUSE_MAX_MS, next_pause_ms
 from quorate.client.core.recipes.cache_lock import LOCKS, Writer, lock_of, survey_of
 from quorate.client.core.recipes.participant import RETRY_MS, Participant
-from quorate.client.core.requests import Multi, Request, encode_acl
+from quorate.client.core.requests import Multi, Request, encode_acl, sync
 from quorate.client.driver import CLOCK_CHECK_MS, abandoning
 from quorate.client.errors import (
     ExpiredBefore,
@@ -35,7 +35,7 @@ from quorate.client.races import Races
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import resolved
-from quorate.client.sync.transaction import Result, Transaction, discover_service
+from quorate.client.sync.transaction import Result, Transaction
 from quorate.client.values import AclEntry, Stat, Znode, inherits
 from quorate.errors import UsageError
 
@@ -190,7 +190,11 @@ class Cache:
 
     def _ask(self, request: Request[T], due_ms: int | None) -> T:
         request.due_ms = due_ms
-        return self._engine.call(request)
+        try:
+            return self._engine.call(request)
+        except TimedOutBefore as error:
+            where = f"{shown_path(self.path)} was not written"
+            raise TimedOutUnreachable(f"{where}: the service did not answer in time") from error
 
     def _recall(self, due_ms: int | None) -> None:
         """Wait until no cache has a mark on the znode."""
@@ -219,7 +223,7 @@ class Cache:
         """Whether a cache of 0.3.0 may have a copy, or get one, under a lock in any group."""
         engine, unseen = self._engine, None
         if not (engine.router or engine.core.is_own or engine.core.is_foreign):
-            discover_service(engine, due_ms)
+            self._ask(sync(b"/zookeeper", self.path), due_ms)
         if engine.core.is_foreign:
             return True
         at = self._wire_path
