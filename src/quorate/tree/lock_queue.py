@@ -37,7 +37,7 @@ SHARED_ENDING: Final = SHARED.encode()
 
 
 def seen_by_kazoo(path: bytes, level: int) -> bytes:
-    """The path that a sequential znode gets before its number, if this ends in ``SHARED_ENDING``."""
+    """The path that a sequential znode gets before its number, if it ends in ``SHARED_ENDING``."""
     is_own = path.startswith(BREAKABLE.encode(), path.rfind(b"/") + 1)
     if is_own and level >= LEVEL_WITH_BROKEN_HOLDS:
         return path + FOR_KAZOO.encode()
