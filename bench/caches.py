@@ -1,7 +1,7 @@
 """What a write costs that many caches must hear of, beside a plain write and as many reads.
 
 Each reader is a client with a session of its own; all are tasks of this process. A round is one
-write, and then one read by every reader. The cost is the CPU time of the clients and of three
+write, and then one read by every reader. The cost is the CPU time of the clients and of the
 nodes; the time that a round takes is shown too.
 """
 
@@ -50,10 +50,11 @@ def main() -> None:
     made = parser(__doc__)
     made.add_argument("--rotations", type=positive(int), default=5)
     made.add_argument("--readers", type=positive(int), default=50)
+    made.add_argument("--nodes", type=positive(int), default=1)
     made.add_argument("--rounds", type=positive(int), default=200)
     args, rows = made.parse_args(), defaultdict(list)
     progress = Progress(args.rotations * len(KINDS), 10 * args.rotations)
-    with cluster("quorate", args.dir) as nodes:
+    with cluster("quorate", args.dir, args.nodes) as nodes:
         assert isinstance(nodes, Quorate)
         nodes.start()
         for _, kind in turns(KINDS, args.rotations):
@@ -61,7 +62,7 @@ def main() -> None:
             rows[kind].append(asyncio.run(round_ms(nodes, kind, args.readers, args.rounds)))
     progress.done()
     medians = {it: [*map(statistics.median, zip(*rows[it], strict=True))] for it in KINDS}
-    print(f"a write and {args.readers} reads (goal: {FACTOR_MAX} times the first row)")
+    print(f"a write and {args.readers} reads (goal on one node: {FACTOR_MAX} times the CPU)")
     for kind, (cpu_ms, took_ms) in medians.items():
         cpu, took = cpu_ms / medians[PLAIN][0], took_ms / medians[PLAIN][1]
         print(f"  {kind:21} CPU {cpu_ms:6.2f} ms ({cpu:.1f} times)", end="")

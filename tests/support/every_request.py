@@ -137,7 +137,7 @@ def _at_path(path, scene):
         Op.LIST: [name + text(b""), name + text(groups.STAT_CURSOR)],
         Op.COUNT: [name],
         Op.START_FEEDS: [name],
-        Op.MARK: [name + INT.pack(step) + never + text(b"") for step in (TAKE, RECALL)],
+        Op.MARK: [name + INT.pack(step) + never for step in (TAKE, RECALL)],
         Op.FEED: [name + feeds.QUESTION.pack(1, 1, it, b"", 0) for it in (feeds.CLOSING, 0)],
         Op.CLAIM: [never + none + encode_strings([path])],
         Op.RESHARD: [

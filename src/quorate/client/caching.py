@@ -46,8 +46,8 @@ class Caching:
             core, lambda: core.answered >= ticket or core.stage is not Stage.WAITING, due_ms
         )
         self.require_open()
-        where = f"the cache of {shown_path(self._path)}"
         if core.answered < ticket:
+            where = f"the cache of {shown_path(self._path)}"
             reason = f"{where}: no node answered in time; {core.core.last_failure}"
             raise copy(core.error) or TimedOutUnreachable(reason)
         answer = core.answer

@@ -1,7 +1,8 @@
 """How a cache marks its znode, and how a node recalls the copy (``tree/caches/marks.py``).
 
-    request     string path | int step | long token | string note
+    request     string path | int step | long token | the note, as the rest
     TAKE        -> int lease in ms, or 0 for no mark | long mzxid | int aversion
+                | boolean it is a read too | if so, and the znode exists: buffer data | Stat
     DROP        -> nothing
     RECALL      -> boolean a write would wait | string note of a cache that it would wait for
 
@@ -19,7 +20,10 @@ RECALL: Final = 2
 
 RECALL_EVENT: Final = 0x7176
 NOTE_BYTES_MAX: Final = 100
+DATA_BYTES_MAX: Final = 512
+"""More takes a read of its own, since a node cannot hold back the replies to writes."""
 
-TAKEN: Final = Struct(">iqi")
+STEP: Final = Struct(">iq")
+TAKEN: Final = Struct(">iqi?")
 MISSING: Final = (-1, -1)
 """The mzxid and aversion of a znode that does not exist."""

@@ -41,11 +41,11 @@ def bob(hosts):
         yield client
 
 
-def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, path):
+def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(server, path):
     """The timeout names the process, and leaves the znode as it was."""
 
     async def main():
-        async with quorate.connect(hosts, session_timeout_ms=20_000) as ann:
+        async with quorate.connect(server.hosts, session_timeout_ms=20_000) as ann:
             cache, other = ann.cache(path), bob.cache(path)
             assert await asyncio.gather(*(cache.get() for _ in range(500))) == [None] * 500
             with pytest.raises(quorate.TimedOutBefore, match=r"the cache in '.*:\d+'"):
@@ -57,7 +57,8 @@ def test_a_blocked_loop_holds_writes_up_and_a_polling_one_does_not(hosts, bob, p
                     await cache.get()
             assert (await cache.get()).stat.mzxid == write.result().mzxid
 
-    asyncio.run(main())
+    with quorate.connect_sync(server.hosts) as bob:
+        asyncio.run(main())
 
 
 READING = """

@@ -8,7 +8,8 @@ import pytest
 import quorate
 from quorate import merging
 from quorate.client.core.recipes.cache import CacheCore
-from quorate.objects.shipped import SharedCounter
+from quorate.objects.classes import register
+from quorate.objects.shipped import Counter, SharedCounter
 from quorate.service.parking_state_machine import ParkingStateMachine
 from quorate.tree import multi, requests
 from quorate.tree.caches import requests as rules
@@ -19,6 +20,7 @@ from support.caches import NO_COPY, filled, now, seconds_of, served
 from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time, until
 
+OBJECTS = (register(Counter),)
 LEASE = 10
 SLACK = 0.3
 PARKED = {"exactly_once": False}
@@ -63,7 +65,7 @@ def test_a_write_waits_for_a_silent_cache_for_one_lease(name, groups):
     """The cache then reads what the write has left."""
     path, write = WRITES[name]
 
-    @in_virtual_time(groups=groups)
+    @in_virtual_time(groups=groups, objects=OBJECTS)
     async def run(cluster, ann, bob):
         await bob.create("/a/x", make_parents=True)
         await bob.create("/a/d/e", make_parents=True)
@@ -251,7 +253,7 @@ def marks_every_znode(patches):
 
 @pytest.mark.parametrize("kind", ["ephemeral", "ttl", "container", "object"])
 @catches(marks_every_znode)
-@in_virtual_time(reap_interval_ms=500)
+@in_virtual_time(reap_interval_ms=500, objects=OBJECTS)
 async def test_a_znode_that_changes_by_itself_is_read_each_time(ann, bob, kind):
     """So nothing waits for its cache, and that is not stale."""
     if kind == "object":
@@ -328,6 +330,15 @@ async def test_an_answer_that_arrives_with_its_recall_is_not_kept(cluster, ann, 
     assert (await cache.get()).data == b"new"
 
 
+@in_virtual_time()
+async def test_a_large_znode_is_cached_too(ann, bob):
+    """It takes a read of its own."""
+    await bob.create("/a", b"1" * 10_000)
+    assert served(cache := await filled(ann.cache("/a"))) == b"1" * 10_000
+    await bob.set("/a", b"2" * 10_000)
+    assert (await cache.get()).data == served(cache) == b"2" * 10_000
+
+
 def moves_past_marks(patches):
     patches.put(hand_over, "_await_caches", lambda *_: None)
 
@@ -363,10 +374,13 @@ async def test_no_mark_is_granted_in_a_shard_whose_move_waits(cluster, ann, bob,
     assert copy == NO_COPY
 
 
-@catches(rewritten(rules._is_awaited, " or state.is_locked(path)", ""))
+@catches(
+    rewritten(rules._is_awaited, " or state.is_locked(path)", ""),
+    rewritten(rules._encode_taken, "not state.is_locked(path)", "True"),
+)
 @in_virtual_time(groups=2)
 async def test_no_mark_is_granted_on_a_prepared_write(cluster, ann, bob):
-    """Its finish could not wait."""
+    """Its finish could not wait. The read does, since the write may be committed already."""
     await bob.create("/a/x", make_parents=True)
     await bob.create("/far")
     await bob.move("/a", group=2)
@@ -379,7 +393,7 @@ async def test_no_mark_is_granted_on_a_prepared_write(cluster, ann, bob):
         path = "/far" if states[0].group.locks else "/a/x"
         read = asyncio.create_task(ann.cache(path).get())
         await asyncio.sleep(0.1)
-        has_marks = any(state.has_marks for state in states)
+        has_marks = any(state.has_marks for state in states) or read.done()
         read.cancel()
         write.cancel()
         assert not has_marks

@@ -2,28 +2,39 @@
 
 from typing import Final, NamedTuple
 
-from quorate.client.core.requests import Request
-from quorate.protocol.cache_marks import DROP, NOTE_BYTES_MAX, RECALL, TAKE, TAKEN
-from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.client.core.requests import Request, decode_znode
+from quorate.client.values import Znode
+from quorate.protocol.cache_marks import DROP, NOTE_BYTES_MAX, RECALL, STEP, TAKE, TAKEN
+from quorate.protocol.jute import Reader, encode_buffer
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 
 _MARK: Final = int(OpCode.MARK)
 
 
 class Taken(NamedTuple):
-    """How long a mark lasts (0: there is none), and the znode's mzxid and aversion under it."""
+    """The answer to a request for a mark.
+
+    Attributes:
+        lease_ms: how long the mark lasts; 0: there is none.
+        version: the znode's mzxid and aversion.
+        is_read: ``znode`` is what a linearizable read would return.
+    """
 
     lease_ms: int
     version: tuple[int, int]
+    is_read: bool
+    znode: Znode | None
 
 
 def _part(wire_path: bytes, step: int, token: int = 0, note: bytes = b"") -> tuple[int, bytes]:
-    return _MARK, encode_buffer(wire_path) + INT.pack(step) + LONG.pack(token) + encode_buffer(note)
+    return _MARK, encode_buffer(wire_path) + STEP.pack(step, token) + note
 
 
 def _taken(frame: bytes, at: int) -> Taken:
-    lease_ms, mzxid, aversion = TAKEN.unpack_from(frame, at)
-    return Taken(lease_ms, (mzxid, aversion))
+    lease_ms, mzxid, aversion, is_read = TAKEN.unpack_from(frame, at)
+    at += TAKEN.size
+    znode = decode_znode(frame, at) if at < len(frame) else None
+    return Taken(lease_ms, (mzxid, aversion), is_read, znode)
 
 
 def _blocker(frame: bytes, at: int) -> bytes | None:

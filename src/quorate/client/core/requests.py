@@ -291,7 +291,8 @@ def _stat(frame: bytes, at: int) -> Stat:
     return _new(Stat, _unpack_stat(frame, at))
 
 
-def _znode(frame: bytes, at: int) -> Znode:
+def decode_znode(frame: bytes, at: int) -> Znode:
+    """Decode a znode's data and Stat."""
     (size,) = _unpack_int(frame, at)
     at += 4
     end = at + size if size > 0 else at  # -1: null
@@ -364,7 +365,7 @@ def _identities(frame: bytes, at: int) -> list[tuple[str, str]]:
 
 def get(wire_path: bytes, path: str) -> Request[Znode]:
     """Build a request for a znode's data and Stat."""
-    return Request("get", path, (_GET_DATA, encode_buffer(wire_path) + _NO_WATCH), _znode)
+    return Request("get", path, (_GET_DATA, encode_buffer(wire_path) + _NO_WATCH), decode_znode)
 
 
 class OwnersRead(Request[Znode]):
@@ -375,7 +376,7 @@ class OwnersRead(Request[Znode]):
 
 def get_from_owner(wire_path: bytes, path: str) -> Request[Znode]:
     """Like ``get``, but needs no other group; so the Stat may count only some children."""
-    return OwnersRead("get", path, (_GET_DATA, encode_buffer(wire_path) + _NO_WATCH), _znode)
+    return OwnersRead("get", path, (_GET_DATA, encode_buffer(wire_path) + _NO_WATCH), decode_znode)
 
 
 def exists(wire_path: bytes, path: str) -> Request[Stat]:

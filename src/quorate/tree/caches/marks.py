@@ -13,9 +13,10 @@ Invariants:
 """
 
 from collections.abc import Callable
+from struct import Struct
 from typing import Final, TypeAlias
 
-from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
+from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.tree.paths import ROOT, parent_of
 from quorate.tree.refused import Blocked
 from quorate.tree.store.znode import hash_record
@@ -27,6 +28,8 @@ BYTES_MAX: Final = 64 << 20
 SESSION_BYTES_MAX: Final = 4 << 20
 ROW_BYTES: Final = 500
 """What a mark or a claim is counted with, besides its path and its note."""
+
+_NUMBERS: Final = Struct(">qqq")  # session, token, end
 
 _SUBTREE: Final = b"*"
 """Precedes the path in a claim on all below it."""
@@ -48,14 +51,15 @@ class Leases:
         by_path: the end and the note of each holder's row.
         by_session: the paths and tokens of each session's rows.
         size_bytes, session_bytes: what they are counted with.
-        checksum: for the digest.
     """
 
     def __init__(self) -> None:
         self.by_path: dict[bytes, dict[Holder, tuple[int, bytes]]] = {}
         self.by_session: dict[int, dict[tuple[bytes, int], None]] = {}
         self.session_bytes: dict[int, int] = {}
-        self.size_bytes = self.checksum = 0
+        self.size_bytes = self._checksum = 0
+        self._hashes: dict[bytes, int] = {}  # of the paths that are in the checksum
+        self._unhashed: dict[bytes, None] = {}  # all other paths
 
     def has_room(self, session_id: int, path: bytes) -> bool:
         """Whether this session may get another row."""
@@ -67,27 +71,35 @@ class Leases:
         self.remove(path, holder)
         self.by_path.setdefault(path, {})[holder] = (until_ms, note)
         self.by_session.setdefault(holder[0], {})[path, holder[1]] = None
-        self._count(path, holder, until_ms, note, 1)
+        self._count(path, holder[0], ROW_BYTES + len(path) + len(note))
 
     def remove(self, path: bytes, holder: Holder) -> None:
         """Remove a row, if it is there."""
         rows = self.by_path.get(path)
         if rows is None or holder not in rows:
             return
-        until_ms, note = rows.pop(holder)
-        self._count(path, holder, until_ms, note, -1)
+        self._count(path, holder[0], -ROW_BYTES - len(path) - len(rows.pop(holder)[1]))
         own = self.by_session[holder[0]]
         del own[path, holder[1]]
         if not own:
             del self.by_session[holder[0]], self.session_bytes[holder[0]]
         if not rows:
-            del self.by_path[path]
+            del self.by_path[path], self._unhashed[path]
 
-    def _count(self, path: bytes, holder: Holder, until_ms: int, note: bytes, sign: int) -> None:
-        size_bytes = sign * (ROW_BYTES + len(path) + len(note))
+    def _count(self, path: bytes, session_id: int, size_bytes: int) -> None:
         self.size_bytes += size_bytes
-        self.session_bytes[holder[0]] = self.session_bytes.get(holder[0], 0) + size_bytes
-        self.checksum ^= hash_record(_encode_row(path, holder, until_ms, note))
+        self.session_bytes[session_id] = self.session_bytes.get(session_id, 0) + size_bytes
+        if path not in self._unhashed:
+            self._unhashed[path] = None
+            self._checksum ^= self._hashes.pop(path, 0)
+
+    def checksum(self) -> int:
+        """For the digest; only the paths that have changed since the last call are hashed."""
+        for path in self._unhashed:
+            self._hashes[path] = hash_record(b"".join(self._rows(path)))
+            self._checksum ^= self._hashes[path]
+        self._unhashed.clear()
+        return self._checksum
 
     def ended(self, path: bytes, time_ms: int) -> list[Holder]:
         """The holders whose rows at this path have ended by this time."""
@@ -102,23 +114,21 @@ class Leases:
 
     def encode(self) -> bytes:
         """For a snapshot."""
-        rows = [
-            _encode_row(path, holder, row[0], row[1])
-            for path, holders in self.by_path.items()
-            for holder, row in holders.items()
-        ]
+        rows = [row for path in self.by_path for row in self._rows(path)]
         return INT.pack(len(rows)) + b"".join(rows)
+
+    def _rows(self, path: bytes) -> list[bytes]:
+        head = encode_buffer(path)
+        return [
+            head + _NUMBERS.pack(holder[0], holder[1], row[0]) + encode_buffer(row[1])
+            for holder, row in self.by_path[path].items()
+        ]
 
     def read(self, reader: Reader) -> None:
         """Add what ``encode`` made; raises ``RemoteProtocolError`` if it is malformed."""
         for _ in range(reader.count(32)):
             path, holder = reader.string(), (reader.int64(), reader.int64())
             self.put(path, holder, reader.int64(), reader.string())
-
-
-def _encode_row(path: bytes, holder: Holder, until_ms: int, note: bytes) -> bytes:
-    numbers = LONG.pack(holder[0]) + LONG.pack(holder[1]) + LONG.pack(until_ms)
-    return encode_buffer(path) + numbers + encode_buffer(note)
 
 
 class CacheMarks:
@@ -207,7 +217,7 @@ class CacheMarks:
         if self.is_empty:
             return b""
         if for_digest:
-            return b"%d %d" % (self.marks.checksum, self.claims.checksum)
+            return b"%d %d" % (self.marks.checksum(), self.claims.checksum())
         return self.marks.encode() + self.claims.encode()
 
     def read(self, reader: Reader) -> None:

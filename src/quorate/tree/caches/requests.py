@@ -9,9 +9,18 @@ None of these requests takes a zxid.
 import re
 from typing import Final
 
-from quorate.errors import RemoteProtocolError
-from quorate.protocol.cache_marks import DROP, MISSING, NOTE_BYTES_MAX, RECALL, TAKE, TAKEN
-from quorate.protocol.jute import Reader, encode_buffer
+from quorate.protocol.cache_marks import (
+    DATA_BYTES_MAX,
+    DROP,
+    MISSING,
+    NOTE_BYTES_MAX,
+    RECALL,
+    STEP,
+    TAKE,
+    TAKEN,
+)
+from quorate.protocol.integers import int32_at
+from quorate.protocol.jute import encode_buffer
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.levels import LEVEL_WITH_CACHE_MARKS
@@ -20,9 +29,10 @@ from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions.sessions import Session
 from quorate.tree.state import State, Transaction
-from quorate.tree.store.znode import Znode
+from quorate.tree.store.znode import Znode, encode_stat
 from quorate.tree.writes import require
 
+_PATH_AT: Final = 16  # behind frame length, xid, opcode and length of the path
 _PARKED_CALL: Final = re.compile(rb"/call-[0-9a-f]+-[^/]*\Z")
 
 
@@ -32,29 +42,34 @@ def apply_mark(
     """``path, step, token, note -> what the step answers``."""
     if state.level < LEVEL_WITH_CACHE_MARKS:
         raise Refused(ErrorCode.UNIMPLEMENTED)
-    reader, session, body = Reader(frames, at + 12, stop), txn.session, b""
-    try:
-        path, step, token, note = reader.string(), reader.int32(), reader.int64(), reader.string()
-    except RemoteProtocolError:
-        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    size = int32_at(frames, at + 12) if at + _PATH_AT <= stop else -1
+    step_at = at + _PATH_AT + size
+    note_at = step_at + STEP.size
+    if size < 0 or note_at > stop:
+        raise Refused(ErrorCode.MARSHALLING_ERROR)
+    step, token = STEP.unpack_from(frames, step_at)
+    path, session, body = frames[at + _PATH_AT : step_at], txn.session, b""
     if step == DROP:  # also by a client that has lost its rights
         state.cache_marks.drop(path, (session.session_id, token))
     else:
         state.gate.require(session, path, WRITE)  # a read-only grant must not delay writes
-        if step not in (TAKE, RECALL) or not is_valid_path(path):
+        if step not in (TAKE, RECALL) or not (path in state.znodes or is_valid_path(path)):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         if state.group is not None and not state.group.is_handed_over(path):
             state.group.require_owned(session, path)
         if step == TAKE:
-            body = _take(state, session, path, token, note[:NOTE_BYTES_MAX])
+            note = frames[note_at:stop][:NOTE_BYTES_MAX]
+            lease_ms = _take(state, session, path, token, note)
+            body = _encode_taken(state, path, lease_ms) if with_reply else b""
         else:
             body = _recall(state, session, path)
-    state.update_accounting()
+    if state.has_marks == state.cache_marks.is_empty:
+        state.update_accounting()
     txn.zxid = state.zxid
     return encode_reply(xid, txn.zxid, 0, body) if with_reply else b""
 
 
-def _take(state: State, session: Session, path: bytes, token: int, note: bytes) -> bytes:
+def _take(state: State, session: Session, path: bytes, token: int, note: bytes) -> int:
     znode, holder = state.znodes.shown(path), (session.session_id, token)
     if znode is not None:
         require(znode.acl, READ, session)
@@ -66,8 +81,17 @@ def _take(state: State, session: Session, path: bytes, token: int, note: bytes) 
     if has_room and not _is_awaited(state, path):
         lease_ms = session.timeout_ms
         marks.put(path, holder, max(until_ms, state.time_ms + lease_ms), note)
-    mzxid, aversion = MISSING if znode is None else (znode.mzxid, znode.aversion)
-    return TAKEN.pack(lease_ms, mzxid, aversion)
+    return lease_ms
+
+
+def _encode_taken(state: State, path: bytes, lease_ms: int) -> bytes:
+    """The read of a locked path must wait, so it is left to a request that can."""
+    znode, is_read = state.znodes.shown(path), not state.is_locked(path)
+    if znode is None:
+        return TAKEN.pack(lease_ms, MISSING[0], MISSING[1], is_read)
+    is_read = is_read and len(znode.data or b"") <= DATA_BYTES_MAX
+    head = TAKEN.pack(lease_ms, znode.mzxid, znode.aversion, is_read)
+    return head + encode_buffer(znode.data) + encode_stat(znode) if is_read else head
 
 
 def _changes_by_itself(state: State, path: bytes, znode: Znode | None) -> bool:

@@ -18,15 +18,13 @@ from quorate.client.core.lease import MARGIN_PARTS
 from quorate.client.core.recipes.participant import (
     REFUSED_RETRY_MS,
     RETRY_MS,
-    TRANSIENT,
     Participant,
     Scheduler,
     Stage,
     Steps,
     ask,
-    value_of,
 )
-from quorate.client.errors import NoNode
+from quorate.client.errors import Unreachable
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
 from quorate.protocol.cache_marks import MISSING
@@ -126,13 +124,10 @@ class CacheCore(Participant):
         if not (self.core.is_own or self.core.is_foreign):  # ZooKeeper would hang up at a mark
             yield from ask(self._sync())
         while True:
-            answer = yield from self._read_marked() if self._may_mark() else self._read_unmarked()
-            if not isinstance(answer, NoNode):
-                znode: Znode = value_of(answer)
-                return znode
+            znode = yield from self._read_marked() if self._may_mark() else self._read_unmarked()
             layout = self.core.layout
-            if layout is None or self.wire_parent not in layout.shards.spread:
-                return None
+            if znode or layout is None or self.wire_parent not in layout.shards.spread:
+                return znode
             self.copy = None
             yield self.core.now_ms + RETRY_MS  # a spread path always exists, so it has moved
 
@@ -143,22 +138,25 @@ class CacheCore(Participant):
     def _sync(self) -> requests.Request[Any]:
         return requests.sync(b"/zookeeper", self.parent)  # every group has that path
 
-    def _read_unmarked(self) -> Steps[object]:
-        synced, answer = yield [self._sync(), requests.get(*self._at())]
-        return synced if isinstance(synced, QuorateError) else answer
+    def _read_unmarked(self) -> Steps[Znode | None]:
+        reads: list[requests.Request[Any]] = [self._sync(), requests.get(*self._at())]
+        znode: Znode | None = (yield from self._read(reads))[1]
+        return znode
 
-    def _read_marked(self) -> Steps[object]:
-        """The request for a mark passes through the log, so the read behind it needs no sync."""
+    def _read_marked(self) -> Steps[Znode | None]:
+        """The request for a mark passes through the log, so a read after it needs no sync."""
         asked_ms = self.core.now_ms
-        taken, answer = yield [self._take(), requests.get(*self._at())]
-        if isinstance(taken, TRANSIENT) and isinstance(answer, TRANSIENT):
-            return answer
-        if isinstance(taken, QuorateError):  # perhaps from a node that lags, before the log
+        (taken,) = yield [self._take()]
+        if not isinstance(taken, Taken):
+            if isinstance(taken, Unreachable):
+                raise taken
             self._mark_due_ms = self.core.now_ms + REFUSED_RETRY_MS
             return (yield from self._read_unmarked())
-        if isinstance(answer, (Znode, NoNode)):
-            self._keep(answer if isinstance(answer, Znode) else None, taken, asked_ms)
-        return answer
+        znode = taken.znode
+        if not taken.is_read:
+            (znode,) = yield from self._read([requests.get(*self._at())])
+        self._keep(znode, taken, asked_ms)
+        return znode
 
     def _take(self) -> requests.Request[Taken]:
         self.is_marked = True
