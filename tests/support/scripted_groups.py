@@ -14,7 +14,7 @@ from quorate.protocol.handshake import encode_connected, parse_connect
 from quorate.protocol.jute import Reader
 from quorate.protocol.shards import LAYOUT_EVENT, Layout, encode_layout, first_map
 from quorate.protocol.zookeeper import REQUEST_HEADER, OpCode, Xid, encode_event, encode_reply
-from quorate.protocol.zookeeper_client import ONCE_HEADER, ORDERED_SERIALS
+from quorate.protocol.zookeeper_client import ONCE_HEADER, PATIENT_SERIALS
 
 PASSWORD = OWN_SESSION_PREFIX + b"0123456789a"
 SERVERS = [f"g{group}a:1,g{group}b:1" for group in (1, 2, 3)]
@@ -70,7 +70,7 @@ class Line:
             elif opcode == OpCode.ONCE:
                 *_, serial, _, opcode = ONCE_HEADER.unpack_from(frame)
                 self.asked.append(
-                    Asked(xid, opcode, frame[ONCE_HEADER.size :], serial - ORDERED_SERIALS)
+                    Asked(xid, opcode, frame[ONCE_HEADER.size :], serial - PATIENT_SERIALS)
                 )
             else:
                 self.asked.append(Asked(xid, opcode, frame[12:]))

@@ -875,7 +875,7 @@ class Client:
     def cache(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Cache:
         """A znode in memory: ``async with client.cache("/a") as cache: await cache.get()``.
 
-        It is never stale as long as all writes go through a cache (docs/guides/caches.md).
+        It is never stale, since every write of the znode waits for it (docs/guides/caches.md).
 
         Args:
             path: of the znode; it need not exist.

@@ -18,7 +18,7 @@ TAKE: Final = 0
 DROP: Final = 1
 RECALL: Final = 2
 
-RECALL_EVENT: Final = 0x7176
+RECALL_EVENT: Final = 0x717C
 NOTE_BYTES_MAX: Final = 100
 DATA_BYTES_MAX: Final = 512
 """More takes a read of its own, since a node cannot hold back the replies to writes."""

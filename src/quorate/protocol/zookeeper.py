@@ -212,7 +212,6 @@ class ErrorCode(IntEnum):
     SERIAL_SETTLED = -7001
     SERIAL_REUSED = -7002
     RESULTS_FULL = -7003
-    CACHED = -7030
     # quorate extensions, sent only by groups, and only to quorate's client.
     MOVED = -7004
     CONFLICT = -7005
@@ -226,6 +225,8 @@ class ErrorCode(IntEnum):
     NOT_MERGING = -7020
     # quorate extension, sent only to quorate's client: no hold is granted yet after a restore.
     WITHHELD = -7030
+    # quorate extension, sent only in reply to a serial above ``PATIENT_SERIALS``.
+    CACHED = -7040
 
 
 class EventType(IntEnum):

@@ -77,8 +77,8 @@ def test_a_revoked_holder_waiter_and_watcher_are_told(groups):
 
 
 @in_virtual_time(**WITH_OPERATOR)
-async def test_a_cache_costs_no_session_when_its_lock_moves(cluster):
-    """Its hold lies outside its grants for a moment, after ``enable`` and a narrower grant."""
+async def test_a_cache_costs_no_session_when_its_grant_changes(cluster):
+    """Neither after ``enable``, nor after a narrower grant."""
     async with cluster.connect(auth=login("a"), session_timeout_ms=4_000) as a:
         await a.create("/a/x/value", b"1", make_parents=True)
         async with a.lock("/a/x/l") as hold, a.cache("/a/x/value") as cache:

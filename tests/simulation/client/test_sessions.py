@@ -9,6 +9,7 @@ import quorate
 from quorate import AuthFailed
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.service.controls import SetLimits
+from support.caches import NO_COPY, served
 from support.virtual_time import in_virtual_time, until
 
 
@@ -113,15 +114,14 @@ async def test_a_writer_waits_for_a_cache_whose_connection_was_reset(cluster, an
     await bob.create("/c", b"old")
     cache = ann.cache("/c")
     await cache.get()
-    copy = cache._caching.core.copy
-    assert copy.is_valid(ann._engine.now_ms())
+    assert served(cache) == b"old"
     with cluster.cut(ann):
         cluster.disconnect(ann)
         write = asyncio.create_task(bob.cache("/c").set(b"new"))
         await asyncio.sleep(2)
-        assert (copy.is_valid(ann._engine.now_ms()), write.done()) == (True, False)
+        assert (served(cache), write.done()) == (b"old", False)
     await write
-    assert not copy.is_valid(ann._engine.now_ms())
+    assert served(cache) == NO_COPY
 
 
 @in_virtual_time(nodes=3)

@@ -22,7 +22,7 @@ from quorate.protocol.extensions import OWN_CLIENT
 from quorate.protocol.handshake import encode_connected
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import ErrorCode, OpCode, Xid, encode_event, encode_reply
-from quorate.protocol.zookeeper_client import ORDERED_SERIALS
+from quorate.protocol.zookeeper_client import PATIENT_SERIALS
 from support.scripted_service import PASSWORD, Story, stat
 
 
@@ -193,7 +193,7 @@ def test_numbered_writes_are_sent_again_with_their_number():
     assert [asked.body[:8] + asked.body[16:] for asked in again] == [
         asked.body[:8] + asked.body[16:] for asked in before
     ]
-    assert [asked.body[8:16] for asked in again] == [(ORDERED_SERIALS + 2).to_bytes(8)] * 2
+    assert [asked.body[8:16] for asked in again] == [(PATIENT_SERIALS + 2).to_bytes(8)] * 2
     assert story.outcome(requests_[0]).version == 1
 
 

@@ -4,6 +4,9 @@ import pytest
 
 from quorate.client.core import cache_marks as client
 from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.cache_marks import RECALL_EVENT
+from quorate.protocol.feeds import FEED_EVENT
+from quorate.protocol.shards import LAYOUT_EVENT
 from quorate.protocol.zookeeper import ErrorCode, encode_request
 from quorate.replication.levels import LEVEL_WITH_CACHE_MARKS as LEVEL
 from quorate.tree.caches import marks
@@ -113,3 +116,9 @@ def test_marks_are_bounded(tree, monkeypatch, limit):
 def test_a_path_that_is_invalid_or_written_by_the_nodes_gets_no_mark(tree, path):
     """The last would be a parked call, once its parent is an object."""
     assert Caller(tree).take(path) == ErrorCode.BAD_ARGUMENTS
+
+
+def test_the_codes_of_caches_mean_nothing_else():
+    """An enum would silently make two members of one value the same."""
+    assert len(ErrorCode) == len(ErrorCode.__members__)
+    assert len({RECALL_EVENT, FEED_EVENT, LAYOUT_EVENT}) == 3
