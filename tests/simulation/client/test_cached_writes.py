@@ -339,6 +339,44 @@ async def test_a_large_znode_is_cached_too(ann, bob):
     assert (await cache.get()).data == served(cache) == b"2" * 10_000
 
 
+@catches(rewritten(CacheCore._keep, "asked_ms + ", "self.core.now_ms + "))
+@in_virtual_time()
+async def test_a_lease_counts_from_the_request(cluster, ann, bob):
+    """The answer comes late."""
+    with cluster.deafen(ann):
+        read = asyncio.create_task((cache := ann.cache("/a")).get())
+        await asyncio.sleep(3)
+    await read
+    with cluster.cut(ann):
+        await bob.create("/a")
+        assert served(cache) == NO_COPY
+
+
+@catches(rewritten(CacheCore._keep, "taken.version == version and ", ""))
+@in_virtual_time()
+async def test_a_renewal_that_comes_after_a_write_keeps_no_copy(cluster, bob):
+    """The mark has ended meanwhile, so nothing has recalled the copy."""
+    await bob.create("/a", b"old")
+    async with cluster.connect(session_timeout_ms=30_000) as slow:
+        cache = await filled(slow.cache("/a"))
+        cluster.tree().state.cache_marks.clear()  # as if its time had passed
+        await bob.set("/a", b"new")
+        await asyncio.sleep(15)
+        assert served(cache) == NO_COPY
+
+
+@catches(rewritten(CacheCore.end, "self._on_recall()", "pass"))
+@in_virtual_time()
+async def test_a_client_drops_its_copies_before_it_closes_its_session(cluster, ann, bob):
+    """It does not hear that the session is closed."""
+    cache = await filled(ann.cache("/a"))
+    with cluster.deafen(ann):
+        closing = asyncio.create_task(ann.close())
+        assert await seconds_of(bob.create("/a")) < SLACK
+        assert served(cache) == NO_COPY
+    await closing
+
+
 def moves_past_marks(patches):
     patches.put(hand_over, "_await_caches", lambda *_: None)
 

@@ -5,7 +5,7 @@ Read the files in this order. None imports a later one, not even for a type.
     requests    requests, frames, host_selector, sasl, login, numbering, in_doubt_writes, lease
     pipeline    put_off, traffic
     services    session_state, watching, one_shot_watches, made_paths, access, timetable, lookout
-    recipes     recipes/, jobs/, guard
+    recipes     cache_marks, recipes/, jobs/, guard
     session     lease_keeper, participants, effects, session
     above it    shortcut, rehearsal, draft, cuts, rotation, batches, feed
     packages    groups/, merging/, actors/

@@ -33,14 +33,6 @@ def keeps_a_copy_without_a_mark(
     original(self, znode, taken._replace(lease_ms=self.core.session.timeout_ms), asked_ms)
 
 
-@GROUP.mutant(CacheCore, "_keep", _CHUBBY)
-def counts_a_lease_from_the_answer(
-    original: Any, self: CacheCore, znode: Any, taken: Any, _asked_ms: int
-) -> None:
-    """A copy's lease counts from the request, since the answer may be late."""
-    original(self, znode, taken, self.core.now_ms)
-
-
 @GROUP.mutant(CacheCore, "_sync", _CHUBBY)
 def fills_the_cache_without_a_sync(self: CacheCore) -> Any:
     """A sync precedes a cache's read without a mark, since its node may lag."""
