@@ -13,8 +13,9 @@ PATH = "/app/value"
 
 async def from_memory(site, cache):
     """Wait until a read needs no time, and return it. On ZooKeeper, every read asks."""
+    znode = await cache.get()
     if cache._engine.core.is_foreign:
-        return await cache.get()
+        return znode
 
     async def read():
         await cache.get()
