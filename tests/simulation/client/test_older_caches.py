@@ -249,5 +249,5 @@ async def test_a_client_that_is_shut_out_of_the_locks_cannot_write_past_them(clu
     async with cluster.connect(auth=login("a")) as a:
         await a.create(LOCKS, acl=quorate.CREATOR_ACL)
     assert await bob.cache("/a").get() is None
-    with pytest.raises(quorate.NoAuth, match=r"/a was not written.*caches\.md"):
+    with pytest.raises(quorate.NoAuth, match=r"/a was not written.*compatibility\.md"):
         await bob.cache("/a").delete()

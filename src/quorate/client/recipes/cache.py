@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 _ADVICE: Final = (
     f"caches of 0.3.0 may have copies, so a write must create its lock below a path {LOCKS} "
-    "(docs/reference/caches.md#older-caches)"
+    "(docs/reference/compatibility.md#caches-of-030)"
 )
 
 
