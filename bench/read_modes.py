@@ -47,6 +47,7 @@ class DelayedLinks:
         ports = dict(zip(system.numbers, free_ports(len(system.numbers)), strict=True))
         for number, node in system.nodes.items():
             node.cluster = ",".join(f"{each}={HOST}:{port}" for each, port in ports.items())
+            node.options += ["--peer-address", f"{HOST}:{ports[number]}"]
             accept = partial(self._accept, number, node.peer_port)
             self._loop.run_until_complete(asyncio.start_server(accept, HOST, ports[number]))
         threading.Thread(target=self._loop.run_forever, daemon=True).start()
@@ -142,6 +143,7 @@ class Stage:
         delay_ms |= dict.fromkeys(delay_ms, trip_ms // 2)
         for place, node in places.items():
             yield f"all apart: read at the {place}, ms", self._measure(GET, LONE, node, 1.5).p50_ms
+        yield "all apart: write, ms", self._measure(SET, LONE, places["leader"]).p50_ms
         delay_ms |= dict.fromkeys(delay_ms, 0) | {places["follower"]: trip_ms}
         with self._readers():
             yield "one follower apart: write, ms", self._measure(SET, LONE, places["leader"]).p50_ms

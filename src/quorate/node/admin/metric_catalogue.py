@@ -189,6 +189,9 @@ _LEADERSHIP = (
            "Entries that a majority had, and that waited 10 ms or more for a follower with a read "
            "lease.",
            _status("commits_delayed")),
+    Metric("quorate_writes_delayed_by_caches_total", "counter",
+           "Writes that have waited for a cache to drop its copy.",
+           _status("writes_delayed_by_caches")),
     Metric("quorate_voters", "gauge", "Voting members.", lambda p: len(p.status["voters"])),
     Metric("quorate_failures_tolerated", "gauge",
            "Further failures after which writes go on, as the leader says; absent without one.",

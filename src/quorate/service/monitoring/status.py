@@ -138,6 +138,7 @@ def data_fields(replica: Replica, service: ClientService) -> dict[str, Any]:
         "data_max_bytes": cap_bytes,
         "data_max_member": member,
         "writes_over_data_max": service.data_cap.refused,
+        "writes_delayed_by_caches": state.cache_marks.waits,
         "cuts": state.views.opened,
         "views_bytes": state.views.size_bytes,
         "views_evicted": state.views.evicted,
