@@ -59,6 +59,14 @@ def test_a_sole_voter_with_a_learner_waits_if_it_grants_leases(settings, expecte
     assert expected_ms <= restart(cluster) <= expected_ms + 50
 
 
+def test_the_wait_does_not_grow_with_the_election_timeout() -> None:
+    """No promise is that long, so a failover soon after a restart stays quick."""
+    settings = EngineSettings(election_timeout_ms=60_000, lease_reads=True)
+    cluster = RaftCluster(1, learners=1, settings=settings)
+    wait_ms(cluster)
+    assert restart(cluster) <= TIMEOUT_MS + 50
+
+
 def configured(index: int, epoch: int, configuration: Configuration) -> Entry:
     return Entry(index, epoch, EntryKind.CONFIGURATION, configuration.encode())
 

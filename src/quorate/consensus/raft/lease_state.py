@@ -12,6 +12,9 @@ from quorate.consensus.raft.messages import LeaseRequest
 
 NEVER_MS: Final = -(1 << 40)
 
+PROMISE_MS_MAX: Final = 500
+"""No promise is longer, nor longer than an election timeout: a node that starts waits that long."""
+
 
 class Promise:
     """A voter's promise not to vote, even for itself, while a lease may rest on it.
@@ -20,7 +23,7 @@ class Promise:
     since the reading before.
 
     Args:
-        length_ms: of the longest promise, which is the election timeout; 0: it gives none.
+        length_ms: of the longest promise; 0: it gives none.
         now_ms: the current time, or an earlier one.
     """
 

@@ -14,7 +14,7 @@ other members that it knows.
 
 A member that is silent, or has another length of leases, may also rely on a promise that this node
 gave before it was restarted with other settings (``leases.py``). The wait then outlasts that
-promise, even if the election timeout is far longer than ``start_wait_ms``.
+promise, even one of release 0.3.0, which lasts for a whole election timeout.
 """
 
 from quorate.consensus.raft import forgetting, timers
