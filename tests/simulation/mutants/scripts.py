@@ -60,6 +60,10 @@ SCRIPTS = {
         f"{_LEASED}nodes 3; duration 5s; at 2s isolate 3; at 3s pause 2; at 3.45s resume 2; "
         "at 3.451s heal; at 3.451s isolate 1; at 3.452s reset-links 1"
     ),
+    "voters-start-without-a-promise": (
+        f"{_LEASED}nodes 3; at 2s isolate 3; at 3s heal; at 3s isolate 1; at 3s kill 2; "
+        "at 3.01s restart 2"
+    ),
     "transfers-while-followers-hold-leases": f"{_LEASED}nodes 3; at 3s isolate 3; at 3s transfer 1",
     "grants-without-a-promise": (  # node 3 comes back with a later term, in which it found no votes
         f"{_LEASED}nodes 3; duration 6s; set promise_ms 150; at 3s reset-links 1; "
