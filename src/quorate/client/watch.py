@@ -1,6 +1,7 @@
 """Iterators over watch events and over connection states."""
 
 import weakref
+from copy import copy
 from typing import Self
 
 from quorate.client.config.address import Duration
@@ -36,13 +37,21 @@ class Watch:
         Raises:
             TimedOut: none came within ``timeout_ms``; the watch goes on.
             NoAuth: the client has no grant for the path, or has lost it.
+            AuthFailed: the nodes have refused the client's login, which has closed it.
             ClientClosed: the watch or its client is closed.
         """
         due_ms = self._engine.due(timeout_ms)
         await self._open(due_ms)
-        event = await self._engine.next(self._inbox, due_ms)
+        event = await self._take(due_ms)
         if event is None:
             raise ClientClosed(f"the watch on {shown_path(self.path)} or its client is closed")
+        return event
+
+    async def _take(self, due_ms: int | None) -> Event | None:
+        """None once the program has closed the watch or its client; any other end raises."""
+        event = await self._engine.next(self._inbox, due_ms)
+        if event is None and self._inbox.failure is not None:
+            raise copy(self._inbox.failure)
         return event
 
     async def skip(self, *, timeout_ms: Duration | None = None) -> None:
@@ -93,7 +102,7 @@ class Watch:
 
     async def __anext__(self) -> Event:
         await self.open()
-        event = await self._engine.next(self._inbox)
+        event = await self._take(None)
         if event is None:
             raise StopAsyncIteration
         return event

@@ -285,15 +285,14 @@ def apply_multi(
     undo_log: list[_Undo] = []
     watches = txn.watches
     deferred = txn.watches = DeferredWatches(watches)
+    met: list[bytes] = []
+    state.cache_marks.met = met
     try:
         for part in parts:
             # Not extend: after an exception, the length must be the index of the failed part.
             results.append(_apply_part(state, txn, part, undo_log))  # noqa: PERF401
-    except (Misplaced, Blocked) as error:
+    except Misplaced, Blocked:
         _undo_all(state, undo_log)
-        if isinstance(error, Cached):  # or caches of two znodes could starve it in turn
-            for undo in undo_log:
-                state.cache_marks.claim(txn.session.session_id, undo.path, state.time_ms)
         raise
     except Refused as refused:
         _undo_all(state, undo_log)
@@ -306,7 +305,9 @@ def apply_multi(
         if not results:
             return False, failure
     finally:
-        txn.watches = watches
+        txn.watches, state.cache_marks.met = watches, None
+    if met:
+        _await_caches(state, txn, met, undo_log)
     if tried is None:
         deferred.deliver()
     else:
@@ -314,6 +315,18 @@ def apply_multi(
         _undo_all(state, undo_log)
     results.append(MULTI_END)
     return True, b"".join(results)
+
+
+def _await_caches(state: State, txn: Transaction, met: list[bytes], undo_log: list[_Undo]) -> None:
+    """Undo a multi that must wait; claim all its paths, or two caches could starve it in turn."""
+    try:
+        state.await_caches_of(txn.session, met)
+    except Cached:
+        _undo_all(state, undo_log)
+        for undo in undo_log:
+            state.cache_marks.claim(txn.session.session_id, undo.path, state.time_ms)
+        state.update_accounting()
+        raise
 
 
 def _apply_if_it_fits(

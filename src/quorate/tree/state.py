@@ -280,11 +280,19 @@ class State:
         """
         marks = self.cache_marks
         if path in marks.marks.by_path or path in marks.claims.by_path:
-            if self.recall_copies(session.session_id, path):
-                raise Cached(path)
-            if not self.is_trying:  # the other groups may yet make it try again
-                marks.claims.remove(path, (session.session_id, 0))
-            self.update_accounting()
+            if marks.met is None:
+                self.await_caches_of(session, [path])
+            else:
+                marks.met.append(path)
+
+    def await_caches_of(self, session: Session, paths: list[bytes]) -> None:
+        """The same for all parts of a write, so that their caches are recalled together."""
+        if waiting := [path for path in paths if self.recall_copies(session.session_id, path)]:
+            raise Cached(waiting[0])
+        if not self.is_trying:  # the other groups may yet make it try again
+            for path in paths:
+                self.cache_marks.claims.remove(path, (session.session_id, 0))
+        self.update_accounting()
 
     def renew_freeze(self, path: bytes, zxid: int) -> None:
         """Keep a repair from bringing back a call that this transaction takes off an object."""

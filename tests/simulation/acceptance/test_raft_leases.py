@@ -710,8 +710,9 @@ def test_ra_8_reads_by_lease_are_linearizable_while_clocks_keep_to_the_bound() -
 
 @pytest.fixture
 def _only_the_checker_looks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Turn off the check that sees leases overlap before anybody reads."""
+    """Turn off the checks that see leases overlap before anybody reads."""
     monkeypatch.setattr(EngineChecker, "leases_end_before_another_leads", lambda *_: None)
+    monkeypatch.setattr(EngineChecker, "lease_holders_wait_for_it", lambda *_: None)
 
 
 @pytest.mark.long
@@ -723,7 +724,7 @@ def test_ra_8_beyond_the_bound_a_read_by_lease_is_stale_and_the_checker_sees_it(
 
 def test_ra_8_beyond_the_bound_the_checker_of_engines_sees_leases_overlap() -> None:
     """RA-8: another leads while a lease runs: a property of every simulated run."""
-    with pytest.raises(InvariantBroken, match="leases end before another leads"):
+    with pytest.raises(InvariantBroken, match=r"leases end before another|lease holders wait"):
         for seed in range(8):
             history_under_drift(seed, BEYOND)
 

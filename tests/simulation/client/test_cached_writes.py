@@ -7,13 +7,14 @@ import pytest
 
 import quorate
 from quorate import merging
+from quorate.client.core.put_off import PutOff
 from quorate.client.core.recipes.cache import CacheCore
+from quorate.client.core.traffic import Traffic
 from quorate.objects.classes import register
 from quorate.objects.shipped import Counter, SharedCounter
 from quorate.service.parking_state_machine import ParkingStateMachine
 from quorate.tree import multi, requests
 from quorate.tree.caches import requests as rules
-from quorate.tree.caches.marks import CacheMarks
 from quorate.tree.groups import hand_over
 from quorate.tree.sessions import once
 from support.caches import NO_COPY, filled, now, seconds_of, served
@@ -148,7 +149,7 @@ async def test_a_write_that_times_out_while_it_waits_has_not_happened(cluster, a
     await ann.create("/a", b"old")
     await filled(cache := ann.cache("/a"))
     with cluster.cut(ann):
-        with pytest.raises(quorate.TimedOutBefore, match="waits for a cache"):
+        with pytest.raises(quorate.TimedOutBefore, match="cached copies are dropped"):
             await bob.set("/a", b"new", timeout_ms=1_000)
         with pytest.raises(quorate.TimedOutBefore, match="still waiting for the cache in"):
             await bob.cache("/a").set(b"new", timeout_ms=1_000)
@@ -178,7 +179,7 @@ def grants_marks_while_a_write_waits(patches):
 
 
 def claims_only_the_part_that_waits(patches):
-    rewritten(multi.apply_multi, "isinstance(error, Cached)", "False")(patches)
+    rewritten(multi._await_caches, "for undo in undo_log", "for undo in ()")(patches)
 
 
 @pytest.mark.parametrize("options", [{}, PARKED])
@@ -394,7 +395,7 @@ async def test_a_move_waits_for_the_caches_of_its_shard(cluster, ann, bob):
 
 
 def lets_marks_into_a_moving_shard(patches):
-    patches.put(CacheMarks, "claim_subtree", lambda *_: None)
+    rewritten(rules._is_awaited, "moving.seals(path)", "False")(patches)
 
 
 @catches(lets_marks_into_a_moving_shard)
@@ -436,3 +437,92 @@ async def test_no_mark_is_granted_on_a_prepared_write(cluster, ann, bob):
         write.cancel()
         assert not has_marks
     await until(lambda: not any(state.group.locks for state in states))
+
+
+@pytest.mark.parametrize("groups", [1, 2])
+@catches(rewritten(multi.apply_multi, "state.cache_marks.met = met", "pass"))
+def test_a_transaction_recalls_all_its_copies_at_once(groups):
+    """One after the other, they would take seconds."""
+
+    @in_virtual_time(groups=groups)
+    async def run(ann, bob):
+        paths = [f"/a/{number}" for number in range(40)]
+        await asyncio.gather(*[bob.create(path) for path in ("/far", "/a", *paths)])
+        if groups > 1:
+            await bob.move("/a", group=2)
+        caches = await asyncio.gather(*[filled(ann.cache(path)) for path in paths])
+        it = bob.transaction()
+        for path in ("/far", *paths):
+            it.set(path, b"new")
+        assert await seconds_of(it.commit()) < SLACK
+        assert {served(cache) for cache in caches} == {NO_COPY}
+
+    run()
+
+
+@catches(rewritten(PutOff.let_recipes_pass, " or request is self._first", ""))
+@in_virtual_time()
+async def test_the_write_of_a_recipe_pauses_while_it_waits(cluster, ann, bob):
+    """It must not fill the log with attempts."""
+    await filled(_cache := ann.cache("/app"))
+    with cluster.cut(ann):
+        before = cluster.leader().replica.applied_index
+        entering = asyncio.create_task(bob.lock("/app/lock").acquire())
+        await asyncio.sleep(1)
+        attempts = cluster.leader().replica.applied_index - before
+        entering.cancel()
+    assert attempts < 50
+
+
+@catches(rewritten(PutOff.let_recipes_pass, " and may_release", ""))
+@in_virtual_time()
+async def test_another_lock_is_entered_while_a_holders_write_waits(cluster, ann, bob):
+    """Only a release could harm that write."""
+    await bob.create("/x")
+    await filled(_cache := ann.cache("/x"))
+    with cluster.cut(ann):
+        async with bob.lock("/held"):
+            write = asyncio.create_task(bob.set("/x", b"new"))
+            await asyncio.sleep(SLACK)
+            began = now()
+            async with bob.lock("/other"):
+                entered = now() - began
+            await write
+    assert entered < SLACK
+
+
+@catches(
+    lambda patches: patches.put(Traffic, "has_open_writes", lambda _: False),
+    error=quorate.ClientClosed,
+)
+@in_virtual_time()
+async def test_closing_does_not_overtake_a_write_that_recalls_a_copy(cluster, ann):
+    """Another process's cache must not decide whether a last write happens."""
+    await ann.create("/x", b"old")
+    cache = await filled(ann.cache("/x"))
+    async with cluster.connect() as bob:
+        write = asyncio.create_task(bob.set("/x", b"new"))
+        await asyncio.sleep(0)
+    await write
+    assert (await cache.get()).data == b"new"
+
+
+@in_virtual_time()
+async def test_a_merging_value_gets_no_mark(ann, bob):
+    """Its last flush waits less than a lease, so a silent cache would cost its updates."""
+    async with bob.merging("/u", Usage) as replica:
+        replica.state.total.add(1)
+        await replica.flush()
+        await (cache := ann.cache("/u")).get()
+        assert served(cache) == NO_COPY
+
+
+@in_virtual_time(objects=OBJECTS)
+async def test_a_client_that_may_not_create_a_znode_recalls_no_copy(ann, bob):
+    """Nor does it learn which process has one."""
+    await ann.create("/a", acl=quorate.READ_ACL)
+    cache = await filled(ann.cache("/a/y"))
+    for write in (bob.cache("/a/y").set(b""), bob.object("/a/y", SharedCounter).add()):
+        with pytest.raises(quorate.NoAuth):
+            await write
+        assert served(cache) is None

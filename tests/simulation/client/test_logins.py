@@ -18,8 +18,10 @@ from quorate import (
 )
 from quorate.cli.actors import private
 from quorate.client.errors import ClientClosed
+from quorate.client.watch import Watch
 from quorate.node.security.sasl_users import UsersFile
 from simulation.client.test_denied_followers import events_of, following
+from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time, until
 
 SECURED = {"nodes": 3, "required_schemes": frozenset({"sasl"})}
@@ -304,3 +306,24 @@ async def test_followers_catch_up_after_a_refused_password(cluster, accept, file
             assert ann.state is not State.CONNECTED
             file.write_text("newer")
             await agree(b"2")
+
+
+@catches(rewritten(Watch._take, "self._inbox.failure is not None", "False"))
+@in_virtual_time(**SECURED)
+async def test_loops_raise_when_a_refused_login_closes_their_client(cluster, accept):
+    """A daemon that follows data must not exit as if it were done."""
+
+    async def loop(changes):
+        async for _ in changes:
+            pass
+
+    accept(cluster.nodes(), "old")
+    async with cluster.connect(auth=ANN) as ann:
+        followers = [ann.watch("/a"), ann.follow("/a"), ann.follow("/a", int)]
+        followers += [ann.members("/m").changes(), ann.election("/e").leaders()]
+        loops = [asyncio.create_task(loop(each)) for each in followers]
+        await asyncio.sleep(1)
+        accept(cluster.nodes(), "new")
+        cluster.disconnect(ann)
+        ends = await asyncio.gather(*loops, return_exceptions=True)
+    assert all(isinstance(end, AuthFailed) for end in ends)

@@ -22,6 +22,7 @@ from quorate.cli.shell.access import may_hold_password
 from quorate.cli.shell.lines import read_lines, split_words
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
 from quorate.client import sync
+from quorate.client.config.hosts import read_hosts
 from quorate.errors import QuorateError, UsageError
 lazy from quorate.cli.shell.prompt import run_prompt
 
@@ -91,10 +92,11 @@ def command(
         run_words(None, [words[0], "--help"])
         return
     is_terminal = sys.stdout.isatty()
+    timeout_ms = read_hosts(servers).duration_ms("request_timeout_ms", REQUEST_TIMEOUT_MS)
     with (
         exit_if_unknown(),
         sync.connect(
-            servers, auth=auth, tls=tls.context(), request_timeout_ms=REQUEST_TIMEOUT_MS
+            servers, auth=auth, tls=tls.context(), request_timeout_ms=timeout_ms
         ) as client,
     ):
         shell = Shell(

@@ -211,8 +211,12 @@ class Participants:
         if wanted:
             del self.ready[participant]
         for position, request in enumerate(wanted):
-            request.for_task(partial(self._on_answer, participant, position))
-            self._submit(request, self._core.now_ms)
+            self._ask(participant, position, request)
+
+    def _ask(self, participant: Participant, position: int, request: Request[Any]) -> None:
+        on_answer = partial(self._on_answer, participant, position)
+        request.for_task(on_answer, participant, participant.wants_out)
+        self._submit(request, self._core.now_ms)
 
     def _resend(self, participant: Participant, run: _Run, due_ms: int) -> None:
         del self.ready[participant]
@@ -225,8 +229,7 @@ class Participants:
             request = run.asked[position]
             request.renew()
             request.is_bound = False
-            request.for_task(partial(self._on_answer, participant, position))
-            self._submit(request, self._core.now_ms)
+            self._ask(participant, position, request)
 
     def _on_answer(self, participant: Participant, position: int, answer: object) -> None:
         home = participant.scheduler  # another group's, if it has moved since it asked

@@ -6,13 +6,13 @@ The service then puts off the session's later writes too, until the client confi
 client goes through:
 
     draining   nothing new is sent; the writes that are put off come back, and the reads behind them
-    pausing    the first of them waits; the requests of recipes pass it
+    pausing    the first of them waits; the requests of other recipes pass it
     resuming   all are sent as new requests: few at first, and one more for each that is answered
 
 Invariants:
     * no reply at or behind a write that was put off is confirmed while a request is in flight
-    * requests of callers never pass each other
-    * a recipe's write does not pass a caller's write that was made under a hold
+    * requests of callers never pass each other, nor do those of one recipe
+    * no release passes a write that was made under a hold
 
 See docs/reference/exactly-once.md#order.
 """
@@ -23,7 +23,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.client.core.host_selector import Rng
-from quorate.client.core.requests import Kind, Origin, Request
+from quorate.client.core.requests import Callback, Kind, Origin, Request
 from quorate.errors import QuorateError
 from quorate.objects.wire import INACTIVE, LATER
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
@@ -95,7 +95,9 @@ class PutOff:
     def _begin(self, request: Request[Any], code: int, answer: bytes, now_ms: int) -> None:
         self.window, self.reason = WINDOW_MIN, "the service has put off a write of this client"
         if code == ErrorCode.CACHED and not request.is_settled:
-            self.reason = f"{request.name} {request.path} waits for a cache to drop its copy"
+            self.reason = (
+                f"{request.name} {request.path} waits until its cached copies are dropped or expire"
+            )
             self._recall_pause_ms, drawn_ms = next_pause_ms(
                 self._recall_pause_ms, self._rng, RECALL_PAUSE_MAX_MS
             )
@@ -131,27 +133,28 @@ class PutOff:
             self._first, self.resume_ms = None, 0
         return self._first is not None
 
+    def let_recipes_pass(self, queue: deque[Request[Any]]) -> Request[Any] | None:
+        """Move the requests that need not wait for the pause ahead; return the first other one."""
+        passing: list[Request[Any]] = []
+        waiting: list[Request[Any]] = []
+        stopped: set[object] = set()  # the tasks with a request that waits
+        is_under_hold = False
+        for request in queue:
+            if request.is_settled:
+                continue
+            is_write, waits = request.kind is Kind.WRITE, request.origin is Origin.CALLER
+            if request.origin is Origin.TASK and isinstance(request.future, Callback):
+                may_release = request.future.may_release or request.opcode == OpCode.DELETE
+                if (is_write and is_under_hold and may_release) or request is self._first:
+                    stopped.add(request.future.task)
+                waits = request.future.task in stopped
+            is_under_hold |= waits and is_write and request.is_bound
+            (waiting if waits else passing).append(request)
+        queue.clear()
+        queue.extend(passing + waiting)
+        return waiting[0] if waiting else None
+
 
 def first_unsent(queue: deque[Request[Any]]) -> Request[Any] | None:
     """The first request that is not left over from a lost connection."""
     return next((each for each in queue if not each.sendings), None)
-
-
-def let_recipes_pass(queue: deque[Request[Any]]) -> Request[Any] | None:
-    """Move the requests that need not wait for a pause to the front; return the first other one."""
-    passing: list[Request[Any]] = []
-    waiting: list[Request[Any]] = []
-    is_under_hold = is_stopped = False
-    for request in queue:
-        if request.is_settled:
-            continue
-        is_write = request.kind is Kind.WRITE
-        if request.origin is Origin.CALLER:
-            is_under_hold |= is_write and request.is_bound
-            waiting.append(request)
-        else:
-            is_stopped |= is_write and is_under_hold  # it may be the release of that hold
-            (waiting if is_stopped and request.origin is Origin.TASK else passing).append(request)
-    queue.clear()
-    queue.extend(passing + waiting)
-    return waiting[0] if waiting else None

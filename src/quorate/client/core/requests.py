@@ -112,9 +112,17 @@ class Guarding(Protocol):
 
 
 class Callback:
-    """A ``Future`` that passes the value or the error to one function."""
+    """A ``Future`` that passes the value or the error to one function.
 
-    def __init__(self, on_answer: Callable[[Any], object]) -> None:
+    Attributes:
+        task: the participant that has asked, if any.
+        may_release: the request may end a hold.
+    """
+
+    def __init__(
+        self, on_answer: Callable[[Any], object], task: object = None, may_release: bool = True
+    ) -> None:
+        self.task, self.may_release = task, may_release
         self.set_result = self.set_exception = on_answer
 
     def done(self) -> bool:
@@ -238,10 +246,12 @@ class Request[T]:
     def __repr__(self) -> str:
         return f"<{self.name} {self.path}>"
 
-    def for_task(self, on_answer: Callable[[Any], object]) -> None:
+    def for_task(
+        self, on_answer: Callable[[Any], object], task: object = None, may_release: bool = True
+    ) -> None:
         """Mark the request as ``Origin.TASK``; ``on_answer`` gets its value or its error."""
         assert self.origin is not _CALLER or self.future is DISCARD
-        self.origin, self.future = Origin.TASK, Callback(on_answer)
+        self.origin, self.future = Origin.TASK, Callback(on_answer, task, may_release)
 
     def renew(self) -> None:
         """Reset a request that was refused with ``Moved``, so that it can be sent as a new one."""

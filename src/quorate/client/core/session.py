@@ -359,10 +359,16 @@ class SessionCore(SessionState):
         if self._may_sweep:
             self.made_paths.sweep(everything=True)
         self.is_closing = True
-        if self.failure is None and self.participants.are_at_work:
+        if self.failure is None and self._must_wind_down:
             self._wind_down(now_ms + wait_ms)
         else:
             self._close_session()
+
+    @property
+    def _must_wind_down(self) -> bool:
+        """The end of the session would overtake a write that a node puts off."""
+        may_overtake = self.is_own and self._phase is _READY and self.traffic.has_open_writes()
+        return may_overtake or self.participants.are_at_work
 
     @property
     def work_span_ms(self) -> int:
@@ -427,9 +433,7 @@ class SessionCore(SessionState):
         while True:
             if participants.ready:
                 participants.advance()
-            if self._work_due_ms is not None and not (
-                participants.are_at_work or self._awaits_close
-            ):
+            if self._work_due_ms is not None and not (self._must_wind_down or self._awaits_close):
                 self._close_session()
             if self._phase is _READY and self._knows_limits:
                 traffic.pump(self.now_ms)

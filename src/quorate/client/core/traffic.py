@@ -242,6 +242,10 @@ class Traffic:
             if request.deadline_ms and not request.is_settled
         )
 
+    def has_open_writes(self) -> bool:
+        """Whether a caller's write is unanswered, so that the service may yet put it off."""
+        return any(each.kind is _WRITE and each.origin is _CALLER for each in self.pending())
+
     def refuse_unchanged(self) -> None:
         """Fail queued transactions with an ``unchanged`` check; ZooKeeper would disconnect."""
         for request in list(self._queue):
@@ -408,7 +412,7 @@ class Traffic:
             self.numbering.confirm()
             state.restore(queue, now_ms)
         if state.is_pausing(now_ms):
-            return capacity, put_off.let_recipes_pass(queue)
+            return capacity, state.let_recipes_pass(queue)
         if not self._sent and all(request.is_settled for request in queue):
             self._put_off = None
         return min(capacity, state.window - len(self._sent)), None

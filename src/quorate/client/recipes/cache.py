@@ -291,7 +291,9 @@ class Cache:
                 raise TimedOutUnreachable(reason) from error
             if due_ms is None:
                 return False
-            raise self._still_waiting(writer.blocker, "an earlier write") from None
+            raise self._still_waiting(
+                writer.blocker, "an earlier write, or the leases from before a restore"
+            ) from None
 
     async def close(self) -> None:
         """Drop the copy and refuse further calls, so that no write waits for this cache."""

@@ -2,6 +2,7 @@
 """Iterators over watch events and over connection states."""
 
 import weakref
+from copy import copy
 from typing import Self
 
 from quorate.client.config.address import Duration
@@ -37,13 +38,21 @@ class Watch:
         Raises:
             TimedOut: none came within ``timeout_ms``; the watch goes on.
             NoAuth: the client has no grant for the path, or has lost it.
+            AuthFailed: the nodes have refused the client's login, which has closed it.
             ClientClosed: the watch or its client is closed.
         """
         due_ms = self._engine.due(timeout_ms)
         self._open(due_ms)
-        event = self._engine.next(self._inbox, due_ms)
+        event = self._take(due_ms)
         if event is None:
             raise ClientClosed(f"the watch on {shown_path(self.path)} or its client is closed")
+        return event
+
+    def _take(self, due_ms: int | None) -> Event | None:
+        """None once the program has closed the watch or its client; any other end raises."""
+        event = self._engine.next(self._inbox, due_ms)
+        if event is None and self._inbox.failure is not None:
+            raise copy(self._inbox.failure)
         return event
 
     def skip(self, *, timeout_ms: Duration | None = None) -> None:
@@ -94,7 +103,7 @@ class Watch:
 
     def __next__(self) -> Event:
         self.open()
-        event = self._engine.next(self._inbox)
+        event = self._take(None)
         if event is None:
             raise StopIteration
         return event

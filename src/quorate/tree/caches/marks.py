@@ -17,7 +17,6 @@ from struct import Struct
 from typing import Final, TypeAlias
 
 from quorate.protocol.jute import INT, Reader, encode_buffer
-from quorate.tree.paths import ROOT, parent_of
 from quorate.tree.refused import Blocked
 from quorate.tree.store.znode import hash_record
 
@@ -30,9 +29,6 @@ ROW_BYTES: Final = 500
 """What a mark or a claim is counted with, besides its path and its note."""
 
 _NUMBERS: Final = Struct(">qqq")  # session, token, end
-
-_SUBTREE: Final = b"*"
-"""Precedes the path in a claim on all below it."""
 
 Holder: TypeAlias = tuple[int, int]
 """A session's id and a token. That of a claim is 0."""
@@ -139,11 +135,13 @@ class CacheMarks:
         on_recall: is told of each mark whose copy is recalled; must not change the tree.
         is_freed: marks have ended; whoever resumes what waited resets it. Not state.
         waits: how many writes have had to wait since this node started; not state.
+        met: while a multi is applied, the marked or claimed paths of its parts.
     """
 
     def __init__(self) -> None:
         self.on_recall: Callable[[bytes, Holder], None] | None = None
         self.waits = 0
+        self.met: list[bytes] | None = None
         self.clear()
 
     def clear(self) -> None:
@@ -179,22 +177,6 @@ class CacheMarks:
         is_known = (session_id, 0) in self.claims.by_path.get(path, ())
         if is_known or path in self.marks.by_path or self.claims.has_room(session_id, path):
             self.claims.put(path, (session_id, 0), time_ms + CLAIM_MS)
-
-    def claim_subtree(self, top: bytes, time_ms: int) -> None:
-        """Keep new marks from this path and from all below it for a while."""
-        self.claims.put(_SUBTREE + top, (0, 0), time_ms + CLAIM_MS)
-
-    def is_claimed(self, path: bytes, time_ms: int) -> bool:
-        """Whether a write or a move waits for the marks on this path to end."""
-        if self.claims.lasts(path, time_ms):
-            return True
-        while 0 in self.claims.by_session:
-            if self.claims.lasts(_SUBTREE + path, time_ms):
-                return True
-            if path == ROOT:
-                break
-            path = parent_of(path)
-        return False
 
     def drop(self, path: bytes, holder: Holder) -> None:
         """End a mark."""

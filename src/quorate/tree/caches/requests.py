@@ -1,7 +1,8 @@
 """Which caches get a mark, and how marks end (``protocol/cache_marks.py`` has the frames).
 
 Only a znode that nothing but a client's write can change gets a mark. So the end of a session, the
-expiry of a TTL, the timers of objects and the upkeep of ``/zookeeper`` never wait for a cache.
+expiry of a TTL, the timers of objects, the deltas of merging values and the upkeep of
+``/zookeeper`` never wait for a cache.
 
 None of these requests takes a zxid.
 """
@@ -21,11 +22,12 @@ from quorate.protocol.cache_marks import (
 )
 from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import encode_buffer
+from quorate.protocol.merging_rows import HEAD
 from quorate.protocol.shards import is_within
 from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.replication.levels import LEVEL_WITH_CACHE_MARKS
-from quorate.tree.access.acl import DELETE, READ, WRITE
-from quorate.tree.paths import SYSTEM, is_valid_path, parent_of
+from quorate.tree.access.acl import CREATE, DELETE, READ, WRITE
+from quorate.tree.paths import ROOT, SYSTEM, is_valid_path, parent_of
 from quorate.tree.refused import Refused
 from quorate.tree.sessions.sessions import Session
 from quorate.tree.state import State, Transaction
@@ -97,14 +99,19 @@ def _encode_taken(state: State, path: bytes, lease_ms: int) -> bytes:
 def _changes_by_itself(state: State, path: bytes, znode: Znode | None) -> bool:
     if is_within(path, SYSTEM) or (state.group is not None and path in state.group.shards.spread):
         return True
-    return _PARKED_CALL.search(path) is not None if znode is None else znode.ephemeral_owner != 0
+    if znode is None:
+        return _PARKED_CALL.search(path) is not None
+    return znode.ephemeral_owner != 0 or (znode.data or b"").startswith(HEAD)
 
 
 def _is_awaited(state: State, path: bytes) -> bool:
-    """Whether a mark would starve a write, or meet one that cannot wait any more."""
+    """Whether a mark would starve a write or a move, or meet one that cannot wait any more."""
     if state.withholds or path in state.parking.waits or state.is_locked(path):
         return True
-    return state.cache_marks.is_claimed(path, state.time_ms)
+    moving = None if state.group is None else state.group.moves.outgoing
+    if moving is not None and moving.seals(path):
+        return True
+    return state.cache_marks.claims.lasts(path, state.time_ms)
 
 
 def _recall(state: State, session: Session, path: bytes) -> bytes:
@@ -118,10 +125,13 @@ def _recall(state: State, session: Session, path: bytes) -> bytes:
 def _may_write(state: State, session: Session, path: bytes) -> bool:
     """If not, the write that follows is refused, and needs no copy dropped."""
     znode = state.znodes.shown(path)
-    if znode is None or znode.acl.permits(WRITE, session.identities):
+    if znode is not None and znode.acl.permits(WRITE, session.identities):
         return True
-    parent = state.znodes.shown(parent_of(path))
-    return parent is not None and parent.acl.permits(DELETE, session.identities)
+    above = None
+    while above is None and path != ROOT:
+        above = state.znodes.shown(path := parent_of(path))
+    needed = CREATE if znode is None else DELETE
+    return above is not None and above.acl.permits(needed, session.identities)
 
 
 def drop_all(state: State, session_id: int) -> None:

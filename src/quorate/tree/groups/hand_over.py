@@ -360,11 +360,9 @@ def admit(state: State, group: Group, session: Session, part: HandOver, home: in
 
 
 def _await_caches(state: State, shard: Shard) -> None:
-    """Marks do not move, so they must end first. The seal then keeps new ones away."""
+    """Marks do not move, so they must end first. None is granted or renewed during the move."""
     paths = [path for path in state.cache_marks.marks.by_path if shard.seals(path)]
     waiting = [path for path in paths if state.recall_copies(0, path)]
-    if waiting:
-        state.cache_marks.claim_subtree(shard.move.path, state.time_ms)
     state.update_accounting()
     if waiting:
         raise Refused(ErrorCode.CONFLICT)

@@ -107,6 +107,8 @@ def apply_call(
         else:
             state.group.admit_create(txn.session, parent_of(path), path, False)
     if state.has_marks and path not in state.znodes and asked not in (WITHDRAW, FORGET):
+        if path in state.cache_marks.marks.by_path:
+            _parent_of_new(state, txn, path)  # a command that is refused recalls no copy
         state.await_caches(txn.session, path)  # an object that exists has no marks
     if state.is_audited:  # so that sessions and fences never depend on users' code
         state.zxid = txn.zxid

@@ -22,6 +22,7 @@ from quorate.protocol.extensions import Reads
 from quorate.protocol.zookeeper import OpCode
 
 _WRITE: Final = Kind.WRITE
+_ASK: Final = int(OpCode.ASK)
 _CALL: Final = int(OpCode.CALL)
 
 
@@ -54,7 +55,7 @@ class Bypass:
                 self._holding.add(core)
         if (
             core is None
-            or (reads and self.needs_sync(core))
+            or (reads and _may_lag(core, subject) and self.needs_sync(core))
             or (writes and self._holding and self.may_have_lost_a_hold(core, now_ms))
             or (is_ephemeral and not self._sessions.by_core[core].has_declared)
         ):
@@ -64,8 +65,6 @@ class Bypass:
 
     def needs_sync(self, core: SessionCore) -> bool:
         """Whether another session may have heard something since this one's last sync."""
-        if core.traffic.reads is Reads.FRESH:
-            return False
         return not self._used <= {core} or self._sessions.by_core[core].needs_sync()
 
     def may_have_lost_a_hold(self, core: SessionCore, now_ms: int) -> bool:
@@ -84,3 +83,8 @@ class Bypass:
         for core in used:
             self._sessions.by_core[core].touch()
             self._sessions.by_core[core].note_receipt()
+
+
+def _may_lag(core: SessionCore, subject: Request[Any] | Participant) -> bool:
+    is_query = isinstance(subject, Request) and subject.opcode == _ASK
+    return is_query or core.traffic.reads is not Reads.FRESH

@@ -40,6 +40,7 @@ _SINGLE_NOW: Final = (
 _CHECK_MS: Final = 250
 _PING_XID: Final = INT.pack(Xid.PING)
 _SYNC: Final = int(OpCode.SYNC)
+_ASK: Final = int(OpCode.ASK)  # a query is local even where other reads are fresh
 _LOGGED: Final = (int(OpCode.CLAIM), int(OpCode.MARK))
 """These are resent like reads, but they pass through the log."""
 _READ: Final = Kind.READ
@@ -275,13 +276,13 @@ class Sibling:
         self._siblings.milestones += self.role is Role.COMMIT
 
     def needs_sync(self) -> bool:
-        """Whether reads may be stale, and another session was answered since this one's sync."""
-        if self._core.traffic.reads is Reads.FRESH:
-            return False
+        """Whether another session has received a reply or event since this one's last sync."""
         return self._siblings.receipts - self._own_receipts != self._synced_receipts
 
     def before_read(self, request: Request[Any]) -> None:
         """Send a sync, if the request that is sent next needs one."""
+        if self._core.traffic.reads is Reads.FRESH and request.opcode not in (_ASK, _SYNC):
+            return
         if request.kind is _READ and self.needs_sync() and request.opcode not in _LOGGED:
             self._synced_receipts = self._siblings.receipts - self._own_receipts
             if request.opcode != _SYNC:

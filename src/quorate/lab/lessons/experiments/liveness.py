@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from statistics import median_high
 from typing import Any
 
-from quorate.consensus.engine import Engine
+from quorate.consensus.engine import AllowLeases, Engine
 from quorate.consensus.registry import inspector
 from quorate.lab.lessons.experiment import Experiment, Progress, Result, confirm
 from quorate.lab.lessons.experiments.cut_off_replicas import (
@@ -140,6 +140,15 @@ def _outcome(request: Request, current: str = "2") -> Cell:
     return {None: _NO_ANSWER, "ok": _WRITTEN, current: _CURRENT}.get(request.answer, _STALE)
 
 
+def _get_lease(run: ScriptedRun, node: int) -> None:
+    """A scripted run has no feature levels, and only frequent reads get a lease."""
+    for host in run.cluster(node).hosts.values():
+        host.call(lambda core: core.engine.step(AllowLeases()))
+    for _ in range(20):
+        run.ask(node, "read x")
+        run.wait(30)
+
+
 def _ask_both_sides(
     node: int, action: Sequence[Any], asked: Sequence[str], lease_percent: int = 0
 ) -> tuple[Cell, list[Cell], list[Cell]]:
@@ -148,6 +157,8 @@ def _ask_both_sides(
     run.start({1: FIRST_MS, 3: SECOND_MS})
     run.write(1, "x 1")
     run.wait(200)
+    if lease_percent:
+        _get_lease(run, node)
     run.act(*action)
     early = run.ask(node, "read x")
     run.write(3, "x 2")
