@@ -26,7 +26,7 @@ from quorate.client.core.host_selector import Rng
 from quorate.client.core.requests import Callback, Kind, Origin, Request
 from quorate.errors import QuorateError
 from quorate.objects.wire import INACTIVE, LATER
-from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode
+from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode
 
 PAUSE_MIN_MS: Final = 25
 PAUSE_MAX_MS: Final = 1_000
