@@ -7,8 +7,10 @@ import pytest
 
 import quorate
 from quorate import merging
+from quorate.client.core.groups.commit import Committer
 from quorate.client.core.put_off import PutOff
 from quorate.client.core.recipes.cache import CacheCore
+from quorate.client.core.session import CLOSE_TIMEOUT_MS
 from quorate.client.core.traffic import Traffic
 from quorate.objects.classes import register
 from quorate.objects.shipped import Counter, SharedCounter
@@ -149,7 +151,7 @@ async def test_a_write_that_times_out_while_it_waits_has_not_happened(cluster, a
     await ann.create("/a", b"old")
     await filled(cache := ann.cache("/a"))
     with cluster.cut(ann):
-        with pytest.raises(quorate.TimedOutBefore, match="cached copies are dropped"):
+        with pytest.raises(quorate.TimedOutBefore, match="waits for the copies in caches"):
             await bob.set("/a", b"new", timeout_ms=1_000)
         with pytest.raises(quorate.TimedOutBefore, match="still waiting for the cache in"):
             await bob.cache("/a").set(b"new", timeout_ms=1_000)
@@ -460,21 +462,22 @@ def test_a_transaction_recalls_all_its_copies_at_once(groups):
     run()
 
 
-@catches(rewritten(PutOff.let_recipes_pass, " or request is self._first", ""))
+@catches(rewritten(PutOff.let_recipes_pass, "request in self._paused", "request is self._first"))
 @in_virtual_time()
 async def test_the_write_of_a_recipe_pauses_while_it_waits(cluster, ann, bob):
-    """It must not fill the log with attempts."""
+    """Two of them must not fill the log with attempts, nor hold up the client's calls."""
     await filled(_cache := ann.cache("/app"))
     with cluster.cut(ann):
         before = cluster.leader().replica.applied_index
-        entering = asyncio.create_task(bob.lock("/app/lock").acquire())
+        entering = asyncio.gather(bob.lock("/app/a").acquire(), bob.lock("/app/b").acquire())
         await asyncio.sleep(1)
+        took = await seconds_of(bob.get("/"))
         attempts = cluster.leader().replica.applied_index - before
         entering.cancel()
-    assert attempts < 50
+    assert attempts < 100 and took < SLACK
 
 
-@catches(rewritten(PutOff.let_recipes_pass, " and may_release", ""))
+@catches(rewritten(PutOff.let_recipes_pass, " and is_release", ""))
 @in_virtual_time()
 async def test_another_lock_is_entered_while_a_holders_write_waits(cluster, ann, bob):
     """Only a release could harm that write."""
@@ -526,3 +529,28 @@ async def test_a_client_that_may_not_create_a_znode_recalls_no_copy(ann, bob):
         with pytest.raises(quorate.NoAuth):
             await write
         assert served(cache) is None
+
+
+@catches(rewritten(Committer._with_guard, "in holders", "in caller.guard.holders()"))
+@in_virtual_time(groups=2)
+async def test_a_transaction_that_waits_does_not_outlast_its_hold(cluster, ann, bob):
+    """Across groups it is tried again, and must still check the hold after the block has ended."""
+    await asyncio.gather(bob.create("/a"), bob.create("/a/x", b"old"), bob.create("/far"))
+    await bob.move("/a", group=2)
+    await filled(_cache := ann.cache("/a/x"))
+    with cluster.cut(ann):
+        async with bob.lock("/lock"):
+            write = asyncio.create_task(transaction(bob))
+            await asyncio.sleep(SLACK)
+        await asyncio.gather(write, return_exceptions=True)
+    assert (await bob.get("/a/x")).data == b"old"
+
+
+@in_virtual_time()
+async def test_an_open_write_does_not_lengthen_the_close_at_a_silent_node(cluster, bob):
+    """Both share one timeout."""
+    with cluster.cut(bob):
+        write = asyncio.create_task(bob.set("/", b""))
+        await asyncio.sleep(0)
+        assert await seconds_of(bob.close()) < CLOSE_TIMEOUT_MS / 1000 + SLACK
+    await asyncio.gather(write, return_exceptions=True)

@@ -77,9 +77,9 @@ async def test_a_recursive_delete_gives_up_if_children_keep_coming(cluster, refu
         ("check", ErrorCode.NO_NODE, quorate.HoldLostBefore),
     ],
 )
-@in_virtual_time()
+@in_virtual_time(replica={"level_offered": 3})
 async def test_a_write_through_a_cache_gives_up(cluster, refuse, name, code, error):
-    """Its znode comes and goes, or it loses the cache's lock each time."""
+    """Its znode comes and goes, or it loses the lock, which it takes at level 3, each time."""
     async with cluster.connect(request_timeout_ms=TIMEOUT_MS) as client:
         refuse(writes, name, code)
         with pytest.raises(error):

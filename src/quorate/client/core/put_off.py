@@ -6,7 +6,7 @@ The service then puts off the session's later writes too, until the client confi
 client goes through:
 
     draining   nothing new is sent; the writes that are put off come back, and the reads behind them
-    pausing    the first of them waits; the requests of other recipes pass it
+    pausing    the first of them waits, with the later ones of its recipe, or of all callers
     resuming   all are sent as new requests: few at first, and one more for each that is answered
 
 Invariants:
@@ -71,6 +71,7 @@ class PutOff:
         self.reason = ""
         self._rng, self._timeout_ms, self._fail = rng, timeout_ms, fail
         self._first: Request[Any] | None = None
+        self._paused: list[Request[Any]] = []  # that one, and those that had passed it
         self._orphan: Request[Any] | None = None  # the last command whose parents were made
         self._remedy: list[Request[Any]] = []
         self._pause_ms, self._recall_pause_ms = PAUSE_MIN_MS, 1
@@ -96,12 +97,13 @@ class PutOff:
         self.window, self.reason = WINDOW_MIN, "the service has put off a write of this client"
         if code == ErrorCode.CACHED and not request.is_settled:
             self.reason = (
-                f"{request.name} {request.path} waits until its cached copies are dropped or expire"
+                f"{request.name} {request.path} waits for the copies in caches, "
+                "also in those from before a restore"
             )
             self._recall_pause_ms, drawn_ms = next_pause_ms(
                 self._recall_pause_ms, self._rng, RECALL_PAUSE_MAX_MS
             )
-            self.window, self._first, self.resume_ms = 1, request, now_ms + drawn_ms
+            self._pause(request, now_ms + drawn_ms)
             return
         if request.callee is None or request.is_settled or code == ErrorCode.RESULTS_FULL:
             return
@@ -118,7 +120,11 @@ class PutOff:
             waited_ms = now_ms - max(self._since_ms, request.deadline_ms - self._timeout_ms)
             self._remedy = [request.callee.ask_for_class(waited_ms, partial(self._fail, request))]
         self._pause_ms, drawn_ms = next_pause_ms(self._pause_ms, self._rng, pause_max_ms)
-        self.window, self._first, self.resume_ms = 1, request, now_ms + drawn_ms
+        self._pause(request, now_ms + drawn_ms)
+
+    def _pause(self, request: Request[Any], until_ms: int) -> None:
+        self.window, self._first, self.resume_ms = 1, request, until_ms
+        self._paused.append(request)
 
     def restore(self, queue: deque[Request[Any]], now_ms: int) -> None:
         """End the draining: queue what has come back, behind the requests that may help it."""
@@ -128,26 +134,29 @@ class PutOff:
         self._remedy, self.returned = [], []
 
     def is_pausing(self, now_ms: int) -> bool:
-        """Whether callers' requests wait. The pause ends early if its command has been given up."""
+        """Whether some requests wait. The pause ends early if its command has been given up."""
         if self._first is None or self._first.is_settled or now_ms >= self.resume_ms:
             self._first, self.resume_ms = None, 0
+            self._paused.clear()
         return self._first is not None
 
     def let_recipes_pass(self, queue: deque[Request[Any]]) -> Request[Any] | None:
         """Move the requests that need not wait for the pause ahead; return the first other one."""
         passing: list[Request[Any]] = []
         waiting: list[Request[Any]] = []
-        stopped: set[object] = set()  # the tasks with a request that waits
+        stopped: set[object] = set()  # the senders with a request that waits; callers are one
         is_under_hold = False
         for request in queue:
             if request.is_settled:
                 continue
-            is_write, waits = request.kind is Kind.WRITE, request.origin is Origin.CALLER
+            is_write, is_release = request.kind is Kind.WRITE, False
+            sender: object = request.origin
             if request.origin is Origin.TASK and isinstance(request.future, Callback):
-                may_release = request.future.may_release or request.opcode == OpCode.DELETE
-                if (is_write and is_under_hold and may_release) or request is self._first:
-                    stopped.add(request.future.task)
-                waits = request.future.task in stopped
+                sender = request.future.task
+                is_release = request.future.may_release or request.opcode == OpCode.DELETE
+            if request in self._paused or (is_write and is_under_hold and is_release):
+                stopped.add(sender)
+            waits = sender in stopped and request.origin is not Origin.SESSION
             is_under_hold |= waits and is_write and request.is_bound
             (waiting if waits else passing).append(request)
         queue.clear()

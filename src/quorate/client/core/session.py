@@ -355,7 +355,9 @@ class SessionCore(SessionState):
             self._close_session()
         if self.is_closing:
             return
-        wait_ms = self.work_span_ms if self.participants.are_at_work else CLOSE_TIMEOUT_MS
+        wait_ms = self.work_span_ms
+        if not self.participants.are_at_work:  # open writes get half of the time for closing
+            wait_ms, self._closing_due_ms = CLOSE_TIMEOUT_MS // 2, now_ms + CLOSE_TIMEOUT_MS
         if self._may_sweep:
             self.made_paths.sweep(everything=True)
         self.is_closing = True
@@ -398,7 +400,7 @@ class SessionCore(SessionState):
             self.end()
             return
         self.participants.end(ClientClosed("the client was closed"))
-        self._closing_due_ms = self.now_ms + CLOSE_TIMEOUT_MS
+        self._closing_due_ms = self._closing_due_ms or self.now_ms + CLOSE_TIMEOUT_MS
         self.traffic.submit(internal(requests.close_session(), lambda _: self.end()), self.now_ms)
 
     @property
