@@ -129,7 +129,11 @@ def test_a_drain_keeps_three_voters_running():
         return not fleet.machines["m1"].hosts
 
     try:
-        assert fleet.run_until(is_drained, 20)
+        for _ in range(10_000):  # a voter would be missing only for some milliseconds
+            if is_drained():
+                return
+            fleet.world.run(2_000)
+        pytest.fail("it is not drained after 20 s")
     except Violation as error:
         pytest.fail(str(error))
 
