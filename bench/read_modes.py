@@ -63,6 +63,7 @@ class DelayedLinks:
     async def _carry(self, reader, writer, to: int = 0) -> None:
         while data := await reader.read(1 << 20):
             self._loop.call_later(self.delay_ms.get(to, 0) / 1000, writer.write, data)
+        await asyncio.sleep(self.delay_ms.get(to, 0) / 1000 + 0.005)  # the end follows the data
         writer.close()
 
 

@@ -118,22 +118,22 @@ def test_rc_7_a_replaced_machine_serves_nothing():
 @catches(deletes_what_is_not_wanted)
 def test_a_drain_keeps_three_voters_running():
     """While a machine is drained, each group always has three voters that run."""
-    fleet = settled()
-    trials.ask(fleet, Wish(Verb.DRAIN, "m1"))
+    for machine in ("m1", "m2"):  # whether the plan or the removal comes first is a race
+        drain(settled(), machine)
+
+
+def drain(fleet, machine):
+    trials.ask(fleet, Wish(Verb.DRAIN, machine))
 
     def is_drained():
         for number in fleet.plan.groups:
             if leader := fleet.leader(number):
                 hosts = fleet.clusters[number].hosts
                 assert sum(hosts[node].alive for node in leader.configuration().voters) == 3
-        return not fleet.machines["m1"].hosts
+        return not fleet.machines[machine].hosts
 
     try:
-        for _ in range(10_000):  # a voter would be missing only for some milliseconds
-            if is_drained():
-                return
-            fleet.world.run(2_000)
-        pytest.fail("it is not drained after 20 s")
+        assert fleet.run_until(is_drained, 20)
     except Violation as error:
         pytest.fail(str(error))
 
