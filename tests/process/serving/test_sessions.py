@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.protocol.extensions import OWN_CLIENT, encode_negotiate, parse_granted
+from quorate.protocol.extensions import OWN_CLIENT, Reads, encode_negotiate, parse_granted
 from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.zookeeper import REPLY_HEADER, OpCode, encode_request
 from support.harness import PATIENCE, Cluster, Node, wait_until
@@ -64,6 +64,14 @@ def test_short_sessions_hangups_and_clients_from_another_history(tmp_path: Path)
             assert parse_connected(wait_until(resume_ahead, PATIENCE, "an answer"))[:2] == (0, 0)
             body = encode_negotiate(500, sock.getsockname(), sock.getpeername())
             reply = ask(sock, encode_request(1, OpCode.NEGOTIATE, body))
-            assert parse_granted(reply, REPLY_HEADER.size) == (500, 2 << 20, 64 << 20, None, True)
+            assert parse_granted(reply, REPLY_HEADER.size) == (
+                500,
+                2 << 20,
+                64 << 20,
+                None,
+                True,
+                True,
+                Reads.FRESH,
+            )
             closed = time.monotonic()
         assert seconds_to_end(session_id, closed) >= 0.5
