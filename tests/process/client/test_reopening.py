@@ -23,9 +23,9 @@ def test_a_blocking_client_opens_again_and_its_holds_stay_lost(server):
     client = quorate.connect_sync(server.hosts)
     lock, job = client.lock("/again"), client.job("/again-job", print, every_ms=10**9)
     with client:
+        client.authenticate("digest", "ann:secret")  # after the watch, it would yield MISSED
         first, old, events = client.session.id, lock.acquire(), client.watch("/unchanged").open()
         job.open()
-        client.authenticate("digest", "ann:secret")
         with pytest.raises(quorate.UsageError, match="open already"):
             client.open()
     with pytest.raises(quorate.ClientClosed):
