@@ -87,7 +87,8 @@ async def iterate(iterator, seen, shown):
 async def by_setting(client, seen):
     setting = client.follow("/a/x/m", decode=bytes)
     while True:
-        seen[0] = await outcome(setting.get(), lambda value: value)
+        with suppress(quorate.AuthFailed):
+            seen[0] = await outcome(setting.get(), lambda value: value)
         await asyncio.sleep(0.1)
 
 

@@ -18,6 +18,7 @@ from quorate import (
 )
 from quorate.cli.actors import private
 from quorate.client.errors import ClientClosed
+from quorate.client.recipes.setting import Setting
 from quorate.client.watch import Watch
 from quorate.node.security.sasl_users import UsersFile
 from simulation.client.test_denied_followers import events_of, following
@@ -290,7 +291,7 @@ async def test_private_actors_take_no_login_that_another_client_has_put_there(
 
 @in_virtual_time(**SECURED)
 async def test_followers_catch_up_after_a_refused_password(cluster, accept, file):
-    """They wait meanwhile, as in an outage. A rotation in time costs no event."""
+    """Iterators wait meanwhile, as in an outage. A rotation in time costs no event."""
     accept(cluster.nodes(), "old")
     async with cluster.connect(auth=BOB) as bob, cluster.connect(url(cluster, file)) as ann:
         await bob.create("/a/x/m", b"1", make_parents=True)
@@ -306,6 +307,29 @@ async def test_followers_catch_up_after_a_refused_password(cluster, accept, file
             assert ann.state is not State.CONNECTED
             file.write_text("newer")
             await agree(b"2")
+
+
+@catches(rewritten(Setting.get, "if core.shut_out:", "if False:"))
+@in_virtual_time(**SECURED)
+async def test_a_setting_raises_while_the_password_is_refused(cluster, accept, file):
+    """It would serve its last value for good to a client whose user was removed."""
+    file.write_text("old")
+    accept(cluster.nodes(), "old")
+    async with cluster.connect(auth=BOB) as bob, cluster.connect(url(cluster, file)) as ann:
+        await bob.create("/limit", b"1")
+        limit = ann.follow("/limit", int)
+        assert await limit.get() == 1
+        accept(cluster.nodes(), "new")
+        cluster.disconnect(ann)
+        await asyncio.sleep(15)
+        await bob.set("/limit", b"2")
+        for _ in range(30):  # also during the client's further attempts
+            with pytest.raises(AuthFailed, match="'ann'"):
+                await limit.get()
+            await asyncio.sleep(0.07)
+        file.write_text("new")
+        await until(lambda: ann.state is State.CONNECTED)
+        assert await limit.get() == 2
 
 
 @catches(rewritten(Watch._take, "self._inbox.failure is not None", "False"))

@@ -510,16 +510,21 @@ class SessionCore(SessionState):
         if isinstance(verdict, (CertificateRefused, PasswordRefused)):
             self.refusal, self.last_failure, self._hang_up = verdict, str(verdict), True
             self.traffic.refuse(verdict)
-            if isinstance(verdict, PasswordRefused) and not self._refusals.is_shut_out:
+            if isinstance(verdict, PasswordRefused) and not self.shut_out:
                 # A handshake precedes each login, and would renew the session and its locks.
                 # All further attempts share one new session, which owns nothing.
                 self._forget_session()
-                self._refusals.is_shut_out = True
+                self._refusals.shut_out = str(verdict)
             for participant in self.participants:
                 self.participants.changed[participant] = None
         elif verdict is not None:
             self.failure = verdict
             self.end()
+
+    @property
+    def shut_out(self) -> str:
+        """Why the nodes refuse the password file, until they accept it; else empty."""
+        return self._refusals.shut_out
 
     @property
     def _is_running(self) -> bool:
@@ -664,7 +669,7 @@ class SessionCore(SessionState):
             # quorate's handshakes pass through the log.
             self.traffic.forget_zxid()
         self.password = self._initial_password
-        if not self._refusals.is_shut_out:  # or no caller has used this session
+        if not self.shut_out:  # or no caller has used this session
             self._set_state(State.LOST)
         self.participants.end_session()
         self.lease.end()

@@ -17,6 +17,7 @@ from quorate.client.errors import (
     ClientClosed,
     NoNode,
     Overloaded,
+    PasswordRefused,
     TimedOut,
     UnfitData,
     Unreachable,
@@ -151,6 +152,7 @@ class Setting(Changes[T]):
         Raises:
             UnfitData: the znode's data is invalid, and there is no earlier valid value.
             NoAuth: the client may not read the znode now.
+            AuthFailed: the nodes refuse the client's password.
             Unreachable: no value is known yet, and no node answers.
             TimedOut: no value is known yet, and no node answers within ``timeout_ms``.
             ClientClosed: the setting or its client is closed.
@@ -164,9 +166,11 @@ class Setting(Changes[T]):
         router, watch = self._engine.router, None
         milestones = 0 if router is None else router.milestones
         if copy and copy.core is self._engine.core and state is not State.CLOSED:
-            watch = copy.watch
+            watch, core = copy.watch, core_of(self._engine.front, self._wire_path)
+            if core.shut_out:  # unlike an outage, that may last for good
+                raise PasswordRefused(core.shut_out)
             is_current = watch.last_unread is copy.event and milestones == copy.milestones
-            if is_current or not self._is_reachable():
+            if is_current or not self._is_reachable(core):
                 return copy.reading.served()
         try:
             if watch is None:
@@ -183,9 +187,9 @@ class Setting(Changes[T]):
         self._copy = _Copy(reading, self._engine.core, watch, event, milestones)
         return reading.served()
 
-    def _is_reachable(self) -> bool:
+    def _is_reachable(self, core: SessionCore) -> bool:
         """Whether the session that serves this path is connected or new, ignoring other groups."""
-        core, now_ms = core_of(self._engine.front, self._wire_path), self._engine.now_ms()
+        now_ms = self._engine.now_ms()
         if core.sibling is not None and now_ms - core.sibling.opened_ms < REFRESH_TIMEOUT_MS:
             return True  # the path has moved there, and the session is still connecting
         return core.state_at(now_ms) is State.CONNECTED
