@@ -155,6 +155,9 @@ _CALLER: Final = Origin.CALLER
 _PUT_OFF: Final = (int(ErrorCode.RESULTS_FULL), int(ErrorCode.CACHED))
 _NOT_READY: Final = (int(ErrorCode.NO_NODE), int(ErrorCode.UNIMPLEMENTED))  # no parent; no class
 
+SYNC_PATH: Final = b"/zookeeper"
+"""The path used for ``sync`` requests, because it exists in every group."""
+
 DISCARD: Final = Callback(lambda _answer: None)
 """The future of a request whose result nobody needs."""
 

@@ -57,9 +57,6 @@ MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 VIEW_SENDINGS_MAX: Final = 5
 """How often a snapshot's read is sent, each time to another node, if the nodes lack its view."""
 
-SYNC_PATH: Final = b"/zookeeper"
-"""The path used for ``sync`` requests, because it exists in every group."""
-
 XID_MAX: Final = 2**31 - 1
 _HEADER: Final = REPLY_HEADER.unpack_from
 # Looking up a member of an enum costs as much as a call.
@@ -373,7 +370,7 @@ class Traffic:
 
     def sync(self) -> None:
         """Send a sync of the session's own, ahead of the next request."""
-        self.send(internal(requests.sync(SYNC_PATH, ""), _require_synced))
+        self.send(internal(requests.sync(requests.SYNC_PATH, ""), _require_synced))
 
     def _wait_behind(self, command: Request[Any], now_ms: int) -> None:
         """Send no further write until this command, which a node may put off, is answered."""

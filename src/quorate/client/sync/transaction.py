@@ -367,6 +367,6 @@ def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]
 
 def discover_service(engine: Engine, due_ms: int | None) -> None:
     """Send a ``sync``, to learn whether the service is quorate, and its current map of groups."""
-    request = requests.sync(b"/zookeeper", "/")
+    request = requests.sync(requests.SYNC_PATH, "/")
     request.due_ms = due_ms
     engine.call(request)

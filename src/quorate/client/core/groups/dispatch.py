@@ -22,9 +22,8 @@ from quorate.client.core.groups.sessions import Sessions
 from quorate.client.core.groups.snapshots import Snapshots
 from quorate.client.core.groups.watches import Watches
 from quorate.client.core.recipes.contender import ContenderCore
-from quorate.client.core.requests import Kind, Request
+from quorate.client.core.requests import SYNC_PATH, Kind, Request
 from quorate.client.core.session import SessionCore
-from quorate.client.core.traffic import SYNC_PATH
 from quorate.client.errors import ExpiredBefore, ExpiredMeanwhile, Moved, Unreachable, where_of
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError

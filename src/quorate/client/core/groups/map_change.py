@@ -13,8 +13,7 @@ from quorate.client.core.groups import messages
 from quorate.client.core.groups.commit import end_ms_of
 from quorate.client.core.groups.listing import await_map
 from quorate.client.core.groups.procedure import Context, Procedure, Role, Send
-from quorate.client.core.requests import Request, sync
-from quorate.client.core.traffic import SYNC_PATH
+from quorate.client.core.requests import SYNC_PATH, Request, sync
 from quorate.client.errors import (
     Conflict,
     Moved,

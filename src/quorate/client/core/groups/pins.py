@@ -31,9 +31,8 @@ from quorate.client.core.groups.procedure import (
 from quorate.client.core.groups.sessions import Sessions
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import RETRY_MS, Stage, Steps
-from quorate.client.core.requests import Request
+from quorate.client.core.requests import SYNC_PATH, Request
 from quorate.client.core.session import SessionCore, session_of
-from quorate.client.core.traffic import SYNC_PATH
 from quorate.client.errors import ClientClosed, NoAuth, NoNode, error_of
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError

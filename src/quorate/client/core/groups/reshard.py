@@ -18,8 +18,7 @@ from quorate.client.core.groups.map_change import (
     why_not_to,
 )
 from quorate.client.core.groups.procedure import Context, Procedure, Role, Send
-from quorate.client.core.requests import Multi, ProcedureRequest, Request
-from quorate.client.core.traffic import SYNC_PATH
+from quorate.client.core.requests import SYNC_PATH, Multi, ProcedureRequest, Request
 from quorate.client.errors import (
     ConnectionLost,
     Moved,

@@ -136,7 +136,7 @@ class CacheCore(Participant):
         return is_due and self.core.is_own and self.scheduler.numbers_writes
 
     def _sync(self) -> requests.Request[Any]:
-        return requests.sync(b"/zookeeper", self.parent)  # every group has that path
+        return requests.sync(requests.SYNC_PATH, self.parent)
 
     def _read_unmarked(self) -> Steps[Znode | None]:
         reads: list[requests.Request[Any]] = [self._sync(), requests.get(*self._at())]

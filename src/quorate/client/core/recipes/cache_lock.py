@@ -162,7 +162,7 @@ class Writer(ContenderCore):
         while True:
             core = asker.core
             if core.layout is not None:  # a single cluster orders it after the create
-                yield from ask(requests.sync(b"/zookeeper", self.parent))
+                yield from ask(requests.sync(requests.SYNC_PATH, self.parent))
             survey = yield from ask(survey_of(self._cached, asker.wire_parent, self.wire_parent))
             if asker.core is core:
                 return survey

@@ -16,7 +16,7 @@ from quorate.client.core.draft import Draft
 from quorate.client.core.put_off import RECALL_PAUSE_MAX_MS, next_pause_ms
 from quorate.client.core.recipes.cache_lock import LOCKS, Writer, lock_of, survey_of
 from quorate.client.core.recipes.participant import RETRY_MS, Participant
-from quorate.client.core.requests import Multi, Request, encode_acl, sync
+from quorate.client.core.requests import SYNC_PATH, Multi, Request, encode_acl, sync
 from quorate.client.driver import CLOCK_CHECK_MS, abandoning
 from quorate.client.errors import (
     ExpiredBefore,
@@ -223,7 +223,7 @@ class Cache:
         """Whether a cache of 0.3.0 may have a copy, or get one, under a lock in any group."""
         engine, unseen = self._engine, None
         if not (engine.router or engine.core.is_own or engine.core.is_foreign):
-            self._ask(sync(b"/zookeeper", self.path), due_ms)
+            self._ask(sync(SYNC_PATH, self.path), due_ms)
         if engine.core.is_foreign:
             return True
         at = self._wire_path

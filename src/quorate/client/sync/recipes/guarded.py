@@ -73,7 +73,7 @@ def wait_for_turn(engine: Engine, due_ms: int | None) -> Callable[[], object]:
         return tuple
     leave = engine.take_turn(guard.blocks[0].lines, due_ms)
     if engine.router is None and engine.core.state is not State.CONNECTED:
-        sync = requests.sync(b"/zookeeper", "/")  # it learns whether there are groups
+        sync = requests.sync(requests.SYNC_PATH, "/")  # it learns whether there are groups
         sync.due_ms = due_ms
         try:
             engine.call(sync)
