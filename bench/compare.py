@@ -10,9 +10,10 @@ Requests go to random znodes of the tree. In the hot rows, each connection uses 
 
 What an operation is:
   setData, create   durable on a majority. Redis: on the primary and one replica (WAIT 1)
-  getData           from the node that was asked. Redis: from the primary
+  getData           from the node that was asked; only quorate's is never stale. Redis: from the
+                    primary
   linearizable      quorate and ZooKeeper: sync + getData; etcd: its default get; Redis has none
-  90/10             nine local reads for each write of 128 bytes
+  90/10             nine reads for each write of 128 bytes
   half of peak      setData at half the rate that this system reached at 256x1, evenly spaced;
                     latency counts from when a request was due
 """
@@ -45,8 +46,8 @@ WORKS = {
         Work("set", "setData 128 B", on_tree=True),
         Work("set-hot", "setData 128 B, hot"),
         Work("half", "setData 128 B at half of peak", on_tree=True),
-        Work("get", "getData, local", "get", on_tree=True),
-        Work("get-hot", "getData, local, hot", "get"),
+        Work("get", "getData", "get", on_tree=True),
+        Work("get-hot", "getData, hot", "get"),
         Work("get-linear", "getData, linearizable", "linear-get", on_tree=True),
         Work("mix", "90/10 reads and writes", read_percent=90, on_tree=True),
         Work("mix-hot", "90/10 reads and writes, hot", read_percent=90),

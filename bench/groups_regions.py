@@ -19,6 +19,7 @@ from pathlib import Path
 
 from command_line import Progress
 from results import Results
+from slow_links import carry
 from systems import Quorate
 
 import quorate
@@ -70,18 +71,9 @@ class Links:
         with suppress(OSError, asyncio.CancelledError):
             await asyncio.sleep(2 * seconds)
             answers, requests = await asyncio.open_connection(HOST, port, limit=1 << 20)
-            await asyncio.gather(carry(reader, requests, seconds), carry(answers, writer, seconds))
-        writer.close()
-
-
-async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, seconds: float) -> None:
-    """Pass bytes on after a delay, and then their end."""
-    try:
-        with suppress(OSError):
-            while data := await reader.read(1 << 20):
-                asyncio.get_running_loop().call_later(seconds, writer.write, data)
-        await asyncio.sleep(seconds + 0.001)
-    finally:
+            await asyncio.gather(
+                carry(reader, requests, lambda: seconds), carry(answers, writer, lambda: seconds)
+            )
         writer.close()
 
 

@@ -7,7 +7,7 @@ parentheses the median ratio or difference to the turn of local beside it.
   writes    the median setData of a lone client, while every node answers 1,000 reads a second
   idle      CPU and wake-ups of all nodes without a client
   faults    the longest gap in writes, with those readers, after kill -9 or SIGSTOP
-  distance  the median getData of a lone client, and setData, if peers are a round trip apart
+  distance  the median getData of a lone client, and setData, if all peers are a round trip apart
 """
 
 import argparse
@@ -29,6 +29,7 @@ from command_line import names, parser, positive, turns, wait_until_idle
 from leader_loss import Writers
 from report import Table
 from run_load import Load, Work, measure, running
+from slow_links import carry
 from systems import Quorate
 
 from support.ports import HOST, free_ports
@@ -56,14 +57,9 @@ class DelayedLinks:
         with suppress(OSError):
             answers, requests = await asyncio.open_connection(HOST, port)
             await asyncio.gather(
-                self._carry(reader, requests, number), self._carry(answers, writer)
+                carry(reader, requests, lambda: self.delay_ms[number] / 1000),
+                carry(answers, writer, lambda: 0),
             )
-        writer.close()
-
-    async def _carry(self, reader, writer, to: int = 0) -> None:
-        while data := await reader.read(1 << 20):
-            self._loop.call_later(self.delay_ms.get(to, 0) / 1000, writer.write, data)
-        await asyncio.sleep(self.delay_ms.get(to, 0) / 1000 + 0.005)  # the end follows the data
         writer.close()
 
 
@@ -77,8 +73,17 @@ class Stage:
         measure(system, GET, Load(16, 1), 0.5)
 
     def _places(self) -> dict[str, int]:
-        leader = self._system.leader()
-        return {"leader": leader, "follower": leader % len(self._system.numbers) + 1}
+        """With --distant, this also moves a follower of the present leader away."""
+        leader, count = self._system.leader(), len(self._system.numbers)
+        places = {"leader": leader, "follower": leader % count + 1}
+        if self._args.distant:
+            far = places["distant follower"] = (leader + 1) % count + 1
+            self._set_delays(0, {far: self._args.round_trip})
+        return places
+
+    def _set_delays(self, usual_ms: int, others_ms: dict[int, int]) -> None:
+        assert self._links is not None
+        self._links.delay_ms |= dict.fromkeys(self._system.numbers, usual_ms) | others_ms
 
     def _measure(self, work: Work, load: Load, node: int, warmup: float = 0.3):
         target = ("-s", self._system.address(node))
@@ -100,8 +105,9 @@ class Stage:
                 yield f"read at the {place}, {name}, µs of CPU", cpu_us
 
     def writes(self) -> Figures:
+        places = self._places()
         with self._readers():
-            for place, node in self._places().items():
+            for place, node in places.items():
                 yield f"write at the {place}, ms", self._measure(SET, LONE, node).p50_ms
 
     def idle(self) -> Figures:
@@ -110,6 +116,7 @@ class Stage:
             wakes = [page.partition("\nvoluntary_ctxt_switches:")[2].split()[0] for page in pages]
             return machine.cpu_seconds(self._system.pids), sum(map(int, wakes))
 
+        self._places()
         time.sleep(1.5)
         before, seconds = counts(), 5 * self._args.seconds
         time.sleep(seconds)
@@ -139,17 +146,12 @@ class Stage:
             time.sleep(1.5)  # until it may have a lease again, and vote
 
     def distance(self) -> Figures:
-        assert self._links is not None
-        delay_ms, places, trip_ms = self._links.delay_ms, self._places(), self._args.round_trip
-        delay_ms |= dict.fromkeys(delay_ms, trip_ms // 2)
+        places = self._places()
+        if not self._args.distant:
+            self._set_delays(self._args.round_trip // 2, {})
         for place, node in places.items():
-            yield f"all apart: read at the {place}, ms", self._measure(GET, LONE, node, 1.5).p50_ms
-        yield "all apart: write, ms", self._measure(SET, LONE, places["leader"]).p50_ms
-        delay_ms |= dict.fromkeys(delay_ms, 0) | {places["follower"]: trip_ms}
-        with self._readers():
-            yield "one follower apart: write, ms", self._measure(SET, LONE, places["leader"]).p50_ms
-        there = self._measure(GET, LONE, places["follower"], 1.5)
-        yield "one follower apart: read there, ms", there.p50_ms
+            yield f"apart: read at the {place}, ms", self._measure(GET, LONE, node, 1.5).p50_ms
+        yield "apart: write, ms", self._measure(SET, LONE, places["leader"]).p50_ms
 
 
 PARTS: dict[str, Callable[[Stage], Figures]] = {
@@ -166,7 +168,7 @@ def rows_of(part: str, args: argparse.Namespace) -> Iterator[list[str]]:
         for mode in args.modes:
             place = stack.enter_context(tempfile.TemporaryDirectory(dir=args.dir))
             system = stack.enter_context(Quorate(Path(place), args.voters, ("--reads", mode)))
-            stages[mode] = Stage(system, args, is_far=part == "distance")
+            stages[mode] = Stage(system, args, is_far=args.distant or part == "distance")
         for rotation, mode in turns(args.modes, args.rotations):
             print(f"{part}: rotation {rotation} of {args.rotations}, {mode}", file=sys.stderr)
             for title, figure in PARTS[part](stages[mode]):
@@ -191,6 +193,7 @@ def main() -> None:
     add("--parts", type=names(PARTS), default=list(PARTS), metavar="A,B")
     add("--modes", type=names(MODES), default=list(MODES), metavar="A,B")
     add("--voters", type=int, choices=(3, 5), default=3)
+    add("--distant", action="store_true", help="one follower is a round trip away, in every part")
     add("--rotations", type=positive(int), default=5)
     add("--seconds", type=positive(float), default=1.0, help="of each measurement")
     add("--round-trip", type=positive(int), default=40, metavar="MS")
