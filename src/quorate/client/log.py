@@ -10,6 +10,7 @@ import weakref
 
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Participant
+from quorate.client.core.recipes.parties import MemberCore
 from quorate.client.core.session import SessionCore
 from quorate.client.values import Session, State
 
@@ -71,6 +72,8 @@ class SessionLog:
         self._failure = core.last_failure
         for each in changed:
             reason = each.error or (each.lost if isinstance(each, ContenderCore) else "")
+            if isinstance(each, MemberCore):
+                reason = reason or each.denial or ""
             if reason and each.was_granted and each not in self._reported:
                 self._reported.add(each)
                 logger.warning("lost the hold on %s: %s", each.parent, reason)

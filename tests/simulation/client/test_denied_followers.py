@@ -418,7 +418,7 @@ async def test_a_waiter_raises_on_a_service_that_announces_no_acl(cluster, clien
 
 @catches(rewritten(MemberCore._on_error, "if self.was_granted and", "if False and"))
 @in_virtual_time()
-async def test_a_member_outlasts_a_denial(cluster, client):
+async def test_a_member_outlasts_a_denial(cluster, client, caplog):
     """It stays while it may not read its znode, and joins again once it may create one."""
     async with operator(cluster) as ops, client.members("/g").join(b"me"):
         await set_acls(ops, "/g", CLOSED)
@@ -427,6 +427,7 @@ async def test_a_member_outlasts_a_denial(cluster, client):
         await ops.set_acl("/g", CLOSED)
         await cluster.expire(client)
         await asyncio.sleep(5)
+        assert "lost the hold on /g" in caplog.text
         await ops.set_acl("/g", OPEN_ACL)
         await asyncio.sleep(5)
         assert await ops.members("/g").get() == [b"me"]

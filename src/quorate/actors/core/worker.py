@@ -159,8 +159,8 @@ class WorkerCore:
                 partition.give_up()
 
     def _on_membership(self, member: MemberCore) -> None:
-        if member.error is not None and not self.is_stopping:
-            self.host.later(0, partial(self.fail, member.error))
+        if (error := member.error or member.denial) is not None and not self.is_stopping:
+            self.host.later(0, partial(self.fail, error))
         elif all(each.stage is Stage.HOLDING for each in self._members):
             self._become_ready()
 

@@ -43,8 +43,13 @@ _NOT_WITHDRAWN: Final = "no node confirmed that this party has withdrawn, so the
 
 
 class MemberCore(Participant):
-    """A member of the membership recipe: keeps an ephemeral znode, and recreates it if lost."""
+    """A member of the membership recipe: keeps an ephemeral znode, and recreates it if lost.
 
+    Attributes:
+        denial: why it could not join again at some time. It goes on trying.
+    """
+
+    denial: NoAuth | None = None
     _was_listed = False  # an earlier znode may have existed
 
     @property
@@ -57,8 +62,10 @@ class MemberCore(Participant):
         yield from self._while_it_exists()
 
     def _on_error(self, error: QuorateError) -> Steps[None]:
-        """After it has joined, nobody would get the error, and the permission may come back."""
+        """After it has joined, no caller would get the error, and the permission may come back."""
         if self.was_granted and isinstance(error, NoAuth):
+            self.denial = error
+            self.scheduler.report(self)
             yield self.core.now_ms + REFUSED_RETRY_MS
         else:
             yield from super()._on_error(error)
