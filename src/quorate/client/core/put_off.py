@@ -154,7 +154,8 @@ class PutOff:
             if request.origin is Origin.TASK and isinstance(request.future, Callback):
                 sender = request.future.task
                 is_release = request.future.may_release or request.opcode == OpCode.DELETE
-            if request in self._paused or (is_write and is_under_hold and is_release):
+            is_paused = request in self._paused or request is self._orphan  # its parents may wait
+            if is_paused or (is_write and is_under_hold and is_release):
                 stopped.add(sender)
             waits = sender in stopped and request.origin is not Origin.SESSION
             is_under_hold |= waits and is_write and request.is_bound
