@@ -7,7 +7,7 @@ import pytest
 
 import quorate
 from quorate import merging
-from quorate.client.core.groups.commit import Committer
+from quorate.client.core.guard import Guard
 from quorate.client.core.put_off import PutOff
 from quorate.client.core.recipes.cache import CacheCore
 from quorate.client.core.session import CLOSE_TIMEOUT_MS
@@ -531,7 +531,12 @@ async def test_a_client_that_may_not_create_a_znode_recalls_no_copy(ann, bob):
         assert served(cache) is None
 
 
-@catches(rewritten(Committer._with_guard, "in holders", "in caller.guard.holders()"))
+forgets_released_holds = rewritten(
+    Guard.holders, "self.blocks", "self.blocks if not block.is_released"
+)
+
+
+@catches(forgets_released_holds)
 @in_virtual_time(groups=2)
 async def test_a_transaction_that_waits_does_not_outlast_its_hold(cluster, ann, bob):
     """Across groups it is tried again, and must still check the hold after the block has ended."""
@@ -544,6 +549,47 @@ async def test_a_transaction_that_waits_does_not_outlast_its_hold(cluster, ann, 
             await asyncio.sleep(SLACK)
         await asyncio.gather(write, return_exceptions=True)
     assert (await bob.get("/a/x")).data == b"old"
+
+
+async def write_in_a_failing_block(cluster, ann, bob, writes):
+    """``gather`` raises while the writes wait. None may take effect under the next holder."""
+    await asyncio.gather(*(bob.create(path) for path in ("/a", "/a/x", "/a/y", "/far")))
+    await bob.move("/a", group=2)
+    await filled(_cache := ann.cache("/a/x"))
+    with cluster.cut(ann):
+        with pytest.raises(quorate.NoNode):
+            async with bob.lock("/lock"):
+                tasks = [asyncio.create_task(write) for write in writes]
+                await asyncio.gather(*tasks, bob.get("/missing"))
+        async with cluster.connect() as other, other.lock("/lock"):
+            before = await other.get("/a/x")
+            ends = await asyncio.gather(*tasks, return_exceptions=True)
+            assert await other.get("/a/x") == before
+    assert all(isinstance(end, (quorate.Stat, quorate.HoldLostBefore)) for end in ends)
+
+
+@catches(forgets_released_holds)
+@in_virtual_time(groups=2)
+async def test_queued_transactions_do_not_outlast_their_hold(cluster, ann, bob):
+    """The later ones begin only after the block has ended."""
+    await write_in_a_failing_block(cluster, ann, bob, [transaction(bob) for _ in range(3)])
+
+
+@catches(forgets_released_holds)
+@in_virtual_time(groups=2)
+async def test_a_write_keeps_its_pin_when_its_block_ends(cluster, ann, bob):
+    """The release waits for it."""
+    await write_in_a_failing_block(cluster, ann, bob, [bob.set("/a/x", b"new")])
+
+
+@catches(rewritten(PutOff.let_recipes_pass, " or request is self._orphan", ""))
+@in_virtual_time(objects=OBJECTS)
+async def test_a_command_waits_for_a_parent_that_is_cached_as_missing(ann, bob):
+    """It would pass the create of that parent, and fail."""
+    await bob.object("/other", SharedCounter).add()
+    await filled(_cache := ann.cache("/app"))
+    hits = bob.object("/app/hits", SharedCounter)
+    assert await asyncio.gather(*(hits.add() for _ in range(3))) == [1, 2, 3]
 
 
 @in_virtual_time()

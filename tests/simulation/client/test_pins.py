@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from quorate import HoldLostBefore, NoNode
+from quorate.client.core.groups.dispatch import Dispatch
 from quorate.client.core.groups.pins import Pins
 from quorate.client.guards import EnteredBlock
 from quorate.client.recipes import guarded
@@ -44,6 +46,27 @@ async def test_a_blocked_command_is_withdrawn_before_the_next_holder_enters(ann,
         await bob.object("/d/q", Queue).put(b"a")
         assert (await bob.object("/d/q", Queue).take()).attempt == 1
     await asyncio.gather(consumer, return_exceptions=True)
+
+
+@catches(rewritten(Dispatch._is_guarded_in, "write.guard.released()", "()"))
+@in_virtual_time(groups=2)
+async def test_a_write_that_its_release_has_overtaken_is_refused(cluster, ann, bob):
+    """It waits in the client, behind the write of another block whose pin is slow."""
+    await bob.place("/d", group=2)
+    await bob.create("/x", b"old")
+
+    async with ann.lock("/d/l") as hold:
+        with cluster.pause(cluster.leader(2)):
+            first = asyncio.create_task(ann.create("/y"))
+            with hold.outside(), pytest.raises(NoNode):
+                async with ann.lock("/l"):
+                    write = asyncio.create_task(ann.set("/x", b"new"))
+                    await asyncio.gather(write, bob.get("/missing"))
+            assert not write.done()
+        await first
+    with pytest.raises(HoldLostBefore, match="its block has ended"):
+        await write
+    assert (await bob.get("/x")).data == b"old"
 
 
 @pytest.mark.long

@@ -5,7 +5,7 @@ write of it. So a write that is first sent while its holds are kept, and only ev
 takes effect before the next holder enters. ``groups/pins.py`` extends that to other groups.
 
 Invariants:
-    * a write is first sent only while each of its holds is kept or released
+    * a write is first sent only while each of its holds is kept, or ahead of its release
     * a lost hold keeps its znode until no command that it guards can wait in an object
 """
 
@@ -34,7 +34,7 @@ class Block:
 
     @property
     def is_released(self) -> bool:
-        """Whether the hold has ended without a loss, and so guards nothing."""
+        """Whether the hold has ended without a loss, and so guards no further write."""
         if self.verdict is not None:
             return not self.verdict
         return self.holder.wants_out and not self.holder.lost
@@ -66,8 +66,12 @@ class Guard:
         return None
 
     def holders(self) -> list[ContenderCore]:
-        """The contenders whose holds are not released."""
-        return [block.holder for block in self.blocks if not block.is_released]
+        """The contenders that had their holds when the write was made."""
+        return [block.holder for block in self.blocks]
+
+    def released(self) -> list[ContenderCore]:
+        """Those of them that have released their holds since."""
+        return [block.holder for block in self.blocks if block.is_released]
 
     def is_kept_in(self, session: object) -> bool:
         """Whether all holds are in this session, and none has ended."""

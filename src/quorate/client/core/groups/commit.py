@@ -120,12 +120,10 @@ class Committer:
         """
         context = self._context
         expiries, conflict, doublings = context.expiries, None, 0
-        # Once, so that an attempt after the end of the block still checks its holds.
-        holders = [] if caller.guard is None else caller.guard.holders()
         while True:
             began_ms = context.now_ms
             try:
-                parts = self._with_guard(caller, holders, (yield from split()))
+                parts = self._with_guard(caller, (yield from split()))
                 chosen = home or self._home(parts, conflict is not None)
                 return (yield from self._attempt(caller, parts, chosen, expiries))
             except (Conflict, Moved) as error:
@@ -145,9 +143,7 @@ class Committer:
             if context.is_closing:
                 raise ClientClosed(f"{caller.name}: the client was closed")
 
-    def _with_guard(
-        self, caller: Request[Any], holders: list[Any], parts: list[Part]
-    ) -> list[Part]:
+    def _with_guard(self, caller: Request[Any], parts: list[Part]) -> list[Part]:
         """Add the checks of this client's holds that guard the caller's write."""
         if caller.guard is None:
             return parts
@@ -155,7 +151,7 @@ class Committer:
             raise refusal
         checks = [
             Part(self._context.shards.owner_of(holder.wire_parent), holder.guard(), -1, True)
-            for holder in holders
+            for holder in caller.guard.holders()
             if self._context.owns(holder)
         ]
         at = int(parts[0].is_guard)  # that one has chosen the home

@@ -21,6 +21,7 @@ from quorate.client.core.groups.runner import ProcedureRunner
 from quorate.client.core.groups.sessions import Sessions
 from quorate.client.core.groups.snapshots import Snapshots
 from quorate.client.core.groups.watches import Watches
+from quorate.client.core.guard import refusal_of
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.requests import SYNC_PATH, Kind, Request
 from quorate.client.core.session import SessionCore
@@ -184,7 +185,12 @@ class Dispatch:
         assert write.guard is not None
         if not call.pins and write.guard.is_kept_in(core):  # the session checks it once more
             return True
-        errors = [write.guard.refusal(write), *(pin.error for pin in (call.pins or {}).values())]
+        pins = call.pins or {}
+        errors = [write.guard.refusal(write), *(pin.error for pin in pins.values())]
+        for holder in filter(self._context.owns, write.guard.released()):
+            if holder not in pins or not pins[holder].serves(core):  # the release does not wait
+                reason = "its block has ended without waiting for this write"
+                errors.append(refusal_of(where_of(write.name, write.path), holder, reason))
         if error := next(filter(None, errors), None):
             self._sessions.main(self._sessions.entry_group).traffic.finish(write, None, error)
             return False
@@ -201,7 +207,7 @@ class Dispatch:
         for holder in write.guard.holders():
             if holder.core is not core and self._context.owns(holder):
                 pin = old.get(holder)
-                if pin is not None and pin.core is core and not pin.is_stale:
+                if pin is not None and pin.serves(core):
                     pins[holder] = old.pop(holder)
                 else:
                     pins[holder] = self._pins.join(holder, core, write)

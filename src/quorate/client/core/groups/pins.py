@@ -68,6 +68,10 @@ class Pin:
         """Whether no write may be submitted under it any more."""
         return self.is_ending or (self.txn is not None and self.txn.session != self.core.session.id)
 
+    def serves(self, core: SessionCore) -> bool:
+        """Whether its writes may still be submitted to this session."""
+        return self.core is core and not self.is_stale
+
     def leave(self, write: Request[Any], *, is_answered: bool, is_blocked: bool = False) -> None:
         """Take note that a write is over for its caller."""
         self.writes.discard(write)
@@ -80,7 +84,7 @@ class Pin:
     def has_blocked_command(self) -> bool:
         """Whether a command still waits in its object, under a hold that is not released."""
         return any(
-            each in self.holder.writes and each.guard and self.holder in each.guard.holders()
+            each in self.holder.writes and each.guard and self.holder not in each.guard.released()
             for each in self.blocked
         )
 
