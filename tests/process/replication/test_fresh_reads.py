@@ -54,7 +54,7 @@ def test_ra_8_a_leader_that_stood_still_answers_with_the_newest(tmp_path: Path, 
 
 def test_the_same_steps_with_local_reads_show_the_old(tmp_path: Path) -> None:
     """The counter-check: local reads promise less, and the difference can be seen."""
-    with SteadyCluster(tmp_path, election_seconds=2) as cluster:
+    with SteadyCluster(tmp_path, 3, ["--reads", "local"], election_seconds=2) as cluster:
         cluster.start()
         client = Client(cluster.leader().client_port)
         client.ask(create(b"/x", b"old"))
