@@ -72,8 +72,8 @@ class SessionLog:
         self._failure = core.last_failure
         for each in changed:
             reason = each.error or (each.lost if isinstance(each, ContenderCore) else "")
-            if isinstance(each, MemberCore):
-                reason = reason or each.denial or ""
+            if isinstance(each, MemberCore) and not (reason := reason or each.denial or ""):
+                self._reported.discard(each)  # it has joined again
             if reason and each.was_granted and each not in self._reported:
                 self._reported.add(each)
                 logger.warning("lost the hold on %s: %s", each.parent, reason)

@@ -9,9 +9,11 @@ import quorate
 from process.behaviour.test_actor_messages import Log
 from quorate.actors.core.batch import Batch
 from quorate.client.actors import handles
+from quorate.client.actors.host import DriverHost
 from quorate.objects import context, shipped
 from simulation.actors.stage import staged
 from support.mutants import catches, rewritten
+from support.virtual_time import in_virtual_time
 
 
 @dataclass
@@ -116,3 +118,15 @@ async def test_a_semaphore_in_an_actor_needs_a_named_lease(on):
     await on.worker(Hotel)
     with pytest.raises(quorate.Refused, match="name a lease_ms"):
         await on.client.actor("h", Hotel).book()
+
+
+@catches(rewritten(DriverHost.post, "guard.released()", "()"))
+@in_virtual_time()
+async def test_a_message_is_not_saved_after_its_block_has_ended(client):
+    """It takes several round trips, and ``gather`` raises after the first."""
+    with pytest.raises(quorate.NoNode):
+        async with client.lock("/lock"):
+            send = asyncio.create_task(client.send(client.actor("a", Log).add, "late"))
+            await asyncio.gather(send, client.get("/missing"))
+    with pytest.raises(quorate.HoldLostBefore, match="its block has ended"):
+        await send

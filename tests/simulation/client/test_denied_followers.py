@@ -424,13 +424,16 @@ async def test_a_member_outlasts_a_denial(cluster, client, caplog):
         await set_acls(ops, "/g", CLOSED)
         await asyncio.sleep(5)
         assert await ops.members("/g").get() == [b"me"]
-        await ops.set_acl("/g", CLOSED)
-        await cluster.expire(client)
-        await asyncio.sleep(5)
-        assert "lost the hold on /g" in caplog.text
-        await ops.set_acl("/g", OPEN_ACL)
-        await asyncio.sleep(5)
-        assert await ops.members("/g").get() == [b"me"]
+        assert "lost the hold" not in caplog.text
+        for _ in range(2):
+            caplog.clear()
+            await ops.set_acl("/g", CLOSED)
+            await cluster.expire(client)
+            await asyncio.sleep(5)
+            assert caplog.text.count("lost the hold on /g") == 1
+            await ops.set_acl("/g", OPEN_ACL)
+            await asyncio.sleep(5)
+            assert await ops.members("/g").get() == [b"me"]
 
 
 @in_virtual_time()

@@ -13,6 +13,7 @@ from quorate.client.core.actors.caller import Caller
 from quorate.client.core.actors.fibers import Fibers, Steps
 from quorate.client.core.actors.host import Receiver, Stop, do_nothing
 from quorate.client.core.actors.message import Message
+from quorate.client.core.guard import NOT_AWAITED, refusal_of
 from quorate.client.core.jobs.cluster_date import ClusterDate
 from quorate.client.core.recipes.participant import Participant, value_of
 from quorate.client.core.requests import Callback, Guarding, Multi, Request
@@ -186,6 +187,8 @@ class DriverHost:
                         return
                     receipt = receipts.creation(store, actor, name, Receipt(message.fingerprint))
                     request = Multi([receipt, request])
+                if guard is not None and (released := guard.released()):
+                    raise refusal_of(what, released[0], NOT_AWAITED)
                 request.due_ms, request.guard = due_ms, guard
                 await self._driver.call(request)
             except NodeExists:

@@ -9,7 +9,7 @@ Invariants:
     * a lost hold keeps its znode until no command that it guards can wait in an object
 """
 
-from typing import Any
+from typing import Any, Final
 
 from quorate.client.core.lease import LEASE_ENDED
 from quorate.client.core.recipes.calls import ParkedCall
@@ -17,6 +17,8 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import RETRY_MS, Stage, Steps
 from quorate.client.core.requests import Request
 from quorate.client.errors import HoldLostBefore, shown_path, where_of
+
+NOT_AWAITED: Final = "its block has ended without waiting for this write"
 
 
 class Block:

@@ -21,7 +21,7 @@ from quorate.client.core.groups.runner import ProcedureRunner
 from quorate.client.core.groups.sessions import Sessions
 from quorate.client.core.groups.snapshots import Snapshots
 from quorate.client.core.groups.watches import Watches
-from quorate.client.core.guard import refusal_of
+from quorate.client.core.guard import NOT_AWAITED, refusal_of
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.requests import SYNC_PATH, Kind, Request
 from quorate.client.core.session import SessionCore
@@ -187,10 +187,11 @@ class Dispatch:
             return True
         pins = call.pins or {}
         errors = [write.guard.refusal(write), *(pin.error for pin in pins.values())]
-        for holder in filter(self._context.owns, write.guard.released()):
-            if holder not in pins or not pins[holder].serves(core):  # the release does not wait
-                reason = "its block has ended without waiting for this write"
-                errors.append(refusal_of(where_of(write.name, write.path), holder, reason))
+        errors += [  # a release waits only for pins
+            refusal_of(where_of(write.name, write.path), holder, NOT_AWAITED)
+            for holder in filter(self._context.owns, write.guard.released())
+            if holder not in pins or not pins[holder].serves(core)
+        ]
         if error := next(filter(None, errors), None):
             self._sessions.main(self._sessions.entry_group).traffic.finish(write, None, error)
             return False

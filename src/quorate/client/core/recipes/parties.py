@@ -46,7 +46,7 @@ class MemberCore(Participant):
     """A member of the membership recipe: keeps an ephemeral znode, and recreates it if lost.
 
     Attributes:
-        denial: why it could not join again at some time. It goes on trying.
+        denial: why it cannot join again now. It goes on trying.
     """
 
     denial: NoAuth | None = None
@@ -58,13 +58,14 @@ class MemberCore(Participant):
         return self._was_listed or bool(self._prefix)
 
     def _take_part(self) -> Steps[None]:
+        self.denial = None
         self._set_stage(Stage.HOLDING)
         yield from self._while_it_exists()
 
     def _on_error(self, error: QuorateError) -> Steps[None]:
         """After it has joined, no caller would get the error, and the permission may come back."""
         if self.was_granted and isinstance(error, NoAuth):
-            self.denial = error
+            self.denial = None if self._has_znode else error
             self.scheduler.report(self)
             yield self.core.now_ms + REFUSED_RETRY_MS
         else:
