@@ -140,7 +140,7 @@ async def waits_before_its_first_read(original: Any, self: Changes[Any], **optio
 
 
 @VALUES.mutant(Setting, "_is_reachable", _CLIENT)
-def keeps_an_outdated_setting(_self: Any) -> bool:
+def keeps_an_outdated_setting(_self: Any, _core: Any) -> bool:
     """A setting returns a value that has changed only during an outage."""
     return False
 
