@@ -309,7 +309,34 @@ async def test_followers_catch_up_after_a_refused_password(cluster, accept, file
             await agree(b"2")
 
 
-@catches(rewritten(Setting.get, "if core.shut_out:", "if False:"))
+IGNORES_REFUSALS = rewritten(Setting.get, "core.lasting_refusal is not None", "False")
+
+
+@catches(IGNORES_REFUSALS)
+@in_virtual_time(nodes=3)
+async def test_a_setting_raises_while_the_certificate_is_refused(cluster, ann, bob):
+    """Also if the nodes fail meanwhile. A later outage is only an outage."""
+    await bob.create("/limit", b"1")
+    limit, core = ann.follow("/limit", int), ann._entry
+    assert await limit.get() == 1
+    core.opened = lambda now_ms, _ends: core.refused("it has expired", now_ms)  # as TLS does
+    cluster.disconnect(ann)
+    await asyncio.sleep(15)
+    await bob.set("/limit", b"2")
+    with cluster.stop():
+        for _ in range(30):
+            with pytest.raises(AuthFailed, match="it has expired"):
+                await limit.get()
+            await asyncio.sleep(0.07)
+    del core.opened
+    await until(lambda: ann.state is State.CONNECTED)
+    assert await limit.get() == 2
+    with cluster.cut(ann):
+        await asyncio.sleep(15)
+        assert await limit.get() == 2
+
+
+@catches(IGNORES_REFUSALS)
 @in_virtual_time(**SECURED)
 async def test_a_setting_raises_while_the_password_is_refused(cluster, accept, file):
     """It would serve its last value for good to a client whose user was removed."""

@@ -46,14 +46,16 @@ class Refusals:
     Attributes:
         passwords: those that the present node has refused.
         pause_ms: the longest wait before the next attempt; None leaves it to the backoff.
-        shut_out: why the client has given its session up, and waits for a password that works.
+        verdict: the error that callers were last given; the client goes on trying.
+        is_shut_out: the client has given its session up, and waits for a password that works.
             One attempt is then a whole round, because each costs the cluster a write.
     """
 
     def __init__(self) -> None:
         self.passwords: list[str] = []
         self.pause_ms: int | None = None
-        self.shut_out = ""
+        self.verdict: QuorateError | None = None
+        self.is_shut_out = False
         self._round: list[QuorateError | None] = []
         self._count = 0
         self._first_login_ms: int | None = None
@@ -76,7 +78,7 @@ class Refusals:
         if refusal is None and not self._round:
             self.pause_ms = None
             return None
-        if self.shut_out:
+        if self.is_shut_out:
             self.pause_ms = ROUND_PAUSE_MS
             return refusal
         self._round.append(refusal)

@@ -510,11 +510,12 @@ class SessionCore(SessionState):
         if isinstance(verdict, (CertificateRefused, PasswordRefused)):
             self.refusal, self.last_failure, self._hang_up = verdict, str(verdict), True
             self.traffic.refuse(verdict)
-            if isinstance(verdict, PasswordRefused) and not self.shut_out:
+            self._refusals.verdict = verdict
+            if isinstance(verdict, PasswordRefused) and not self._refusals.is_shut_out:
                 # A handshake precedes each login, and would renew the session and its locks.
                 # All further attempts share one new session, which owns nothing.
                 self._forget_session()
-                self._refusals.shut_out = str(verdict)
+                self._refusals.is_shut_out = True
             for participant in self.participants:
                 self.participants.changed[participant] = None
         elif verdict is not None:
@@ -522,9 +523,9 @@ class SessionCore(SessionState):
             self.end()
 
     @property
-    def shut_out(self) -> str:
-        """Why the nodes refuse the password file, until they accept it; else empty."""
-        return self._refusals.shut_out
+    def lasting_refusal(self) -> QuorateError | None:
+        """Like ``refusal``, but kept during further attempts, until the session is connected."""
+        return self._refusals.verdict
 
     @property
     def _is_running(self) -> bool:
@@ -669,7 +670,7 @@ class SessionCore(SessionState):
             # quorate's handshakes pass through the log.
             self.traffic.forget_zxid()
         self.password = self._initial_password
-        if not self.shut_out:  # or no caller has used this session
+        if not self._refusals.is_shut_out:  # or no caller has used this session
             self._set_state(State.LOST)
         self.participants.end_session()
         self.lease.end()

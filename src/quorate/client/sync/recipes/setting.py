@@ -7,6 +7,7 @@ outdated copy does no harm, because the next caller sees the newer event.
 """
 
 from collections.abc import Callable, Sequence
+from copy import copy as copy_of
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
@@ -14,10 +15,10 @@ from quorate.client.config.address import Duration, encode_path
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.errors import (
+    AuthFailed,
     ClientClosed,
     NoNode,
     Overloaded,
-    PasswordRefused,
     TimedOut,
     UnfitData,
     Unreachable,
@@ -152,7 +153,7 @@ class Setting(Changes[T]):
         Raises:
             UnfitData: the znode's data is invalid, and there is no earlier valid value.
             NoAuth: the client may not read the znode now.
-            AuthFailed: the nodes refuse the client's password.
+            AuthFailed: the nodes refuse the client's password, or TLS refuses a certificate.
             Unreachable: no value is known yet, and no node answers.
             TimedOut: no value is known yet, and no node answers within ``timeout_ms``.
             ClientClosed: the setting or its client is closed.
@@ -167,8 +168,8 @@ class Setting(Changes[T]):
         milestones = 0 if router is None else router.milestones
         if copy and copy.core is self._engine.core and state is not State.CLOSED:
             watch, core = copy.watch, core_of(self._engine.front, self._wire_path)
-            if core.shut_out:  # unlike an outage, that may last for good
-                raise PasswordRefused(core.shut_out)
+            if core.lasting_refusal is not None:  # unlike an outage, that may last for good
+                raise copy_of(core.lasting_refusal)
             is_current = watch.last_unread is copy.event and milestones == copy.milestones
             if is_current or not self._is_reachable(core):
                 return copy.reading.served()
@@ -178,8 +179,8 @@ class Setting(Changes[T]):
                 watch.skip(timeout_ms=self._engine.left(due_ms))
             event = watch.last_unread
             znode = get_or_none(self._client, self.path, self._engine.left(due_ms))
-        except Unreachable, Overloaded, TimedOut:
-            if copy is None:
+        except (Unreachable, Overloaded, TimedOut) as error:
+            if copy is None or isinstance(error, AuthFailed):
                 raise
             return copy.reading.served()
         copy = self._copy  # another caller may have decoded, or logged, this version meanwhile
