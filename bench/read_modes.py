@@ -72,7 +72,7 @@ class Stage:
         system.start()
         measure(system, GET, Load(16, 1), 0.5)
 
-    def _places(self) -> dict[str, int]:
+    def _take_places(self) -> dict[str, int]:
         """With --distant, this also moves a follower of the present leader away."""
         leader, count = self._system.leader(), len(self._system.numbers)
         places = {"leader": leader, "follower": leader % count + 1}
@@ -99,13 +99,13 @@ class Stage:
             yield
 
     def reads(self) -> Figures:
-        for place, node in self._places().items():
+        for place, node in self._take_places().items():
             for name, load in (("lone", LONE), ("64 at once", Load(1, 64))):
                 cpu_us = self._measure(GET, load, node).cpu_s_per_1000 * 1000
                 yield f"read at the {place}, {name}, µs of CPU", cpu_us
 
     def writes(self) -> Figures:
-        places = self._places()
+        places = self._take_places()
         with self._readers():
             for place, node in places.items():
                 yield f"write at the {place}, ms", self._measure(SET, LONE, node).p50_ms
@@ -116,7 +116,7 @@ class Stage:
             wakes = [page.partition("\nvoluntary_ctxt_switches:")[2].split()[0] for page in pages]
             return machine.cpu_seconds(self._system.pids), sum(map(int, wakes))
 
-        self._places()
+        self._take_places()
         time.sleep(1.5)
         before, seconds = counts(), 5 * self._args.seconds
         time.sleep(seconds)
@@ -127,7 +127,7 @@ class Stage:
     def faults(self) -> Figures:
         system = self._system
         for place, what in (("follower", signal.SIGSTOP), ("leader", signal.SIGKILL)):
-            node = self._places()[place]
+            node = self._take_places()[place]
             with self._readers():
                 writers = Writers(system, pause_seconds=0.005)
                 writers.write_on()
@@ -146,7 +146,7 @@ class Stage:
             time.sleep(1.5)  # until it may have a lease again, and vote
 
     def distance(self) -> Figures:
-        places = self._places()
+        places = self._take_places()
         if not self._args.distant:
             self._set_delays(self._args.round_trip // 2, {})
         for place, node in places.items():

@@ -24,7 +24,7 @@ from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time, until
 
 OBJECTS = (register(Counter),)
-LEASE = 10
+LEASE = 8
 SLACK = 0.3
 PARKED = {"exactly_once": False}
 """The nodes park the writes of such a client, as they do those of ZooKeeper's clients."""
@@ -553,7 +553,7 @@ async def test_a_transaction_that_waits_does_not_outlast_its_hold(cluster, ann, 
 
 async def write_in_a_failing_block(cluster, ann, bob, writes):
     """``gather`` raises while the writes wait. None may take effect under the next holder."""
-    await asyncio.gather(*(bob.create(path) for path in ("/a", "/a/x", "/a/y", "/far")))
+    await asyncio.gather(*(bob.create(path) for path in ("/a", "/a/x", "/far")))
     await bob.move("/a", group=2)
     await filled(_cache := ann.cache("/a/x"))
     with cluster.cut(ann):
