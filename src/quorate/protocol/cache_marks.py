@@ -19,6 +19,9 @@ DROP: Final = 1
 RECALL: Final = 2
 
 RECALL_EVENT: Final = 0x717C
+LEASE_MS_MAX: Final = 8_000
+"""A restored cluster waits so long for marks that it lacks. The shell waits 10 s for a write."""
+
 NOTE_BYTES_MAX: Final = 100
 DATA_BYTES_MAX: Final = 512
 """More takes a read of its own, since a node cannot hold back the replies to writes."""

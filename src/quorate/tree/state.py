@@ -268,9 +268,8 @@ class State:
         return self.group is not None and self.group.is_moving and not self.group.owns(path)
 
     def recall_copies(self, session_id: int, path: bytes) -> bool:
-        """Whether a write must wait for caches. Marks from a backup last as long as old leases."""
-        may_expire = not self.withholds
-        return self.cache_marks.recall(session_id, path, self.time_ms, may_expire=may_expire)
+        """Whether a write must wait for caches."""
+        return self.cache_marks.recall(session_id, path, self.time_ms)
 
     def await_caches(self, session: Session, path: bytes) -> None:
         """Call after a write's checks, before it creates, changes or deletes this znode.

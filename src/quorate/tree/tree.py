@@ -439,7 +439,7 @@ class Tree:
         The marks of caches at this path that have ended go too.
         """
         state = self._state
-        if state.has_marks and not state.withholds:
+        if state.has_marks:
             state.cache_marks.expire(path, time_ms)
             state.update_accounting()
         if not self._is_reapable(path, time_ms) or state.is_pinned(path):

@@ -40,13 +40,15 @@ from quorate.service.limits import data_cap
 from quorate.service.restore_gap import RestoreGap
 from quorate.service.server import CoordinationServer
 from quorate.tree.access.acl import OPEN_ACL
+from quorate.tree.caches import requests as cache_requests
 from quorate.tree.cuts import cuts
 from quorate.tree.objects import calls as object_calls
 from quorate.tree.objects import znodes
+from support.caches import NO_COPY, filled, served
 from support.mutants import catches, rewritten
 from support.virtual_time import in_virtual_time, until
 
-WAIT_SECONDS = 10
+COPIES_SECONDS, WAIT_SECONDS = 8, 18
 restored = partial(in_virtual_time, session_timeout_max_ms=WAIT_SECONDS * 1000)
 SHIPPED = tuple(map(register, (KeyValue, PriorityLock, Queue, Semaphore)))
 
@@ -61,13 +63,13 @@ async def back_up(cluster):
 
 
 async def restore(cluster, way="restore"):
-    """Lose all nodes, and start new ones from the backup; return when that was."""
+    """Lose all nodes, and start new ones from the backup; once they serve, return when that was."""
     group = cluster.groups[1]
     group.disaster(1, way)
     began = now()
     for number in group.hosts:
         group.restart(number)
-    await cluster.serving()
+    await until(lambda: all(node.core.is_serving() for node in cluster.nodes()))
     return began
 
 
@@ -81,7 +83,8 @@ def test_no_lock_is_granted_while_an_old_holder_is_sure(way):
     """Reads and plain writes are served meanwhile."""
 
     @restored(nodes=3)
-    async def scenario(cluster, ann):
+    async def scenario(cluster):
+        ann = await cluster.connect(session_timeout_ms=WAIT_SECONDS * 1000).open()
         await ann.create("/kept")
         await back_up(cluster)
         cluster.stop(cluster.nodes()[0])
@@ -101,6 +104,7 @@ def test_no_lock_is_granted_while_an_old_holder_is_sure(way):
                 assert WAIT_SECONDS <= now() - began < WAIT_SECONDS + 1
                 assert not old.is_sure
                 assert new.fence > old.fence
+        await ann.close()
 
     scenario()
 
@@ -115,7 +119,8 @@ async def test_neither_a_new_leader_nor_a_clock_changes_the_wait(cluster, ann):
             node.clock.jump(3_600_000, 0)
         await asyncio.sleep(3)
         for node in cluster.nodes():
-            assert 5_000 < node.core.health()["restore_wait_ms"] < 7_000
+            left_ms = (began + WAIT_SECONDS - now()) * 1000
+            assert abs(node.core.health()["restore_wait_ms"] - left_ms) < 200
             assert "grants no lock" in warnings(node.core.health())[0]
         cluster.stop()
         await bob.lock("/l").acquire()
@@ -206,7 +211,7 @@ async def test_no_old_hold_outlasts_the_wait(cluster):
     await ann.lock("/l").acquire()
     await back_up(cluster)
     await restore(cluster)
-    await asyncio.sleep(WAIT_SECONDS - 3)
+    await asyncio.sleep(WAIT_SECONDS - COPIES_SECONDS - 3)
     await cluster.restart()
     await until(lambda: not cluster.leader().replica.restore_wait_ms())
     assert await ann.lock("/l").try_acquire()
@@ -248,23 +253,35 @@ async def test_an_ephemeral_znode_of_a_zookeeper_client_is_only_late(cluster, an
     assert now() - began >= WAIT_SECONDS
 
 
-@restored()
-async def test_a_cache_is_read_at_once_and_written_after_the_old_copies(cluster, ann):
-    """No process serves a copy from the old cluster once a write has returned."""
-    await ann.create("/c", b"old")
-    await back_up(cluster)
-    copy = ann.cache("/c")
-    await copy.get()
-    with cluster.cut(ann):
-        began = await restore(cluster)
-        async with cluster.connect() as bob:
-            asked, cache = now(), bob.cache("/c")
-            assert (await cache.get()).data == b"old"
-            assert now() - asked < 0.2
-            await cache.set(b"new")
-            assert now() - began >= WAIT_SECONDS
-            await cache.close()
-    await copy.close()
+def grants_long_marks(patches):
+    patches.put(cache_requests, "LEASE_MS_MAX", 60_000)
+
+
+@pytest.mark.parametrize("way", ["restore", "recover"])
+@catches("serves-right-after-a-restore", grants_long_marks)
+def test_no_write_passes_a_copy_that_the_backup_does_not_know(way):
+    """Nodes say why they are not ready, and a cache works as soon as they are."""
+
+    @restored(nodes=3)
+    async def scenario(cluster):
+        async with cluster.connect(session_timeout_ms=WAIT_SECONDS * 1000) as ann:
+            await ann.create("/c", b"old")
+            await back_up(cluster)
+            cluster.stop(cluster.nodes()[0])
+            await cluster.serving()
+            copy = await filled(ann.cache("/c"))
+            with cluster.cut(ann):
+                restoring = asyncio.create_task(restore(cluster, way))
+                await asyncio.sleep(COPIES_SECONDS / 2)
+                reasons = [node.core.why_not_ready() for node in cluster.nodes()]
+                async with cluster.connect() as bob:
+                    await bob.set("/c", b"new")
+                    assert served(copy) == NO_COPY
+                    assert served(await filled(bob.cache("/c"))) != NO_COPY
+                    assert now() - await restoring < WAIT_SECONDS - 3
+                assert all("was restored, and waits 4." in each for each in reasons), reasons
+
+    scenario()
 
 
 @pytest.mark.long
@@ -521,6 +538,6 @@ async def test_a_party_that_withdraws_after_a_restore_may_have_been_counted(clus
     with cluster.cut(ann):
         await bob.barrier("/b", parties=2).wait()
         await restore(cluster)
-        await asyncio.sleep(8)  # it gives up, and its delete waits for a connection
+        await asyncio.sleep(0.5)  # it has given up, and its delete waits for a connection
     (outcome,) = await asyncio.gather(waiting, return_exceptions=True)
     assert isinstance(outcome, quorate.OutcomeUnknown)

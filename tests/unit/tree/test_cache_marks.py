@@ -82,18 +82,6 @@ def test_a_snapshot_and_the_digest_have_marks_and_claims(tree):
     assert tree.digest() == digests[0]
 
 
-def test_a_mark_from_a_backup_lasts_until_the_old_leases_have_ended(tree):
-    """Its cache may have renewed it since the backup. No new mark is granted meanwhile."""
-    reader, writer = Caller(tree), Caller(tree)
-    reader.take()
-    tree.state.withholds = True
-    tree.begin_batch(10 * LEASE_MS, LEVEL)
-    tree.reap(b"/a", 10 * LEASE_MS)
-    assert (writer.writes(), reader.take(b"/b")) == (False, 0)
-    tree.state.withholds = False
-    assert writer.writes()
-
-
 def test_a_write_is_not_parked_at_a_mark_of_its_own_session(tree):
     """The request that drops it would be parked too. The cache is told first."""
     caller, told = Caller(tree), []

@@ -45,9 +45,9 @@ WHAT IT MAY BRING BACK
 WHAT YOU MUST NOT DO
   Start any node of the old cluster again. Its clients would write to an abandoned history.
 
-The new cluster serves reads and writes at once. It grants no lock, lease or ephemeral znode until
-it has run for the longest session timeout, because holders of the old one may still be at work.
-No earlier session can be resumed.
+The new cluster serves reads and writes after 8 s. It grants no lock, lease or ephemeral znode until
+it has run for the longest session timeout. Until then, caches and holders of the old one may still
+be at work. No earlier session can be resumed.
 
 New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
 from the clock: check it on every member before you start them.

@@ -61,7 +61,7 @@ def about_the_wait(new: NewDirectory, *, is_group: bool = False) -> str:
     """What the operator must know about holds in the new cluster."""
     if new.skips_wait:
         return "It grants holds at once: no client of the old cluster may still be sure of one."
-    serves = "" if is_group else "It serves reads and writes at once. "
+    serves = "" if is_group else "It serves reads and writes after 8 s. "
     return (
         f"{serves}It grants no lock, lease or ephemeral znode until it "
         "has run for\nthe longest session timeout; `quorate status` shows the time left."

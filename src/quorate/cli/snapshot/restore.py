@@ -36,8 +36,9 @@ Run it once for each member, with the same FILE and --cluster; then start them a
 must be empty, and the old cluster must have stopped for good. The command refuses if a leader of
 the old cluster answers on a peer port without TLS, unless you pass --spare.
 
-The new cluster serves reads and writes at once. It grants no lock, lease or ephemeral znode until
-it has run for the longest session timeout, because holders of the old one may still be at work.
+The new cluster serves reads and writes after 8 s. It grants no lock, lease or ephemeral znode until
+it has run for the longest session timeout. Until then, caches and holders of the old one may still
+be at work.
 
 Znodes are restored as of the backup, with their versions and transaction ids. No earlier session
 can be resumed; its ephemeral znodes stay until it times out.

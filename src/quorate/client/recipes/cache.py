@@ -211,7 +211,7 @@ class Cache:
         except TimedOutBefore:
             if blocker is None:
                 raise
-        raise self._still_waiting(blocker, "the leases from before a restore")
+        raise self._still_waiting(blocker, "a cache")
 
     def _still_waiting(self, note: bytes, otherwise: str) -> TimedOutBefore:
         who = f"the cache in {note[:100].decode(errors='replace')!r}" if note else otherwise

@@ -29,7 +29,7 @@ REASONS = (
     "it must confirm a refusal first",
     "it asks for read-only mode, which is not on",
     *("this node is not in its group", "too many writes wait for locks"),
-    "its release knows no groups",
+    *("its release knows no groups", "the cluster was just restored"),
 )
 """Close reasons (metric labels). Each starts at 0: a late series would hide its first increment."""
 

@@ -57,6 +57,7 @@ class Handshakes:
     Attributes:
         changed_timeouts: session timeouts that were not granted as requested, for logs.
         is_skipped: whether a zxid is from before a restore.
+        awaits_copies: whether a cache may still serve a copy from before a restore.
     """
 
     def __init__(
@@ -74,6 +75,7 @@ class Handshakes:
     ) -> None:
         self.changed_timeouts: list[ChangedTimeout] = []
         self.is_skipped: Callable[[int], bool] | None = None
+        self.awaits_copies: Callable[[], bool] | None = None
         self.lost_history = LostHistory(settings.sessions_max)
         self._handler = handler
         self._settings = settings
@@ -139,7 +141,9 @@ class Handshakes:
 
     def _connect_through_log(self, client: Client, request: ConnectRequest) -> None:
         session_id = request.session_id
-        if self._availability.is_unserved_too_long(client.timeout_ms, self._handler.now_ms):
+        if self.awaits_copies is not None and self.awaits_copies():
+            self._connections.close(client, "the cluster was just restored")
+        elif self._availability.is_unserved_too_long(client.timeout_ms, self._handler.now_ms):
             self._connections.close(client, "nobody leads")  # handshakes would only pile up
         elif self._availability.is_disk_full:  # opening or moving a session is a write
             self._connections.close(client, "the disk is full")

@@ -1,8 +1,8 @@
 """The marks of caches, and the claims of the writes that wait for them (Chubby §2.7).
 
-A cache may serve its copy only while its *mark* lasts: a lease of one session timeout, in the log's
-time (Gray and Cheriton, 1989). The mark outlives an expired session, so it depends on no timer of a
-leader. It ends early only if its client drops it, or closes the session.
+A cache may serve its copy only while its *mark* lasts: a lease of at most one session timeout, in
+the log's time (Gray and Cheriton, 1989). The mark outlives an expired session, so it depends on no
+timer of a leader. It ends early only if its client drops it, or closes the session.
 
 A write that meets a mark recalls the copies, and *claims* the path, so that no mark is granted or
 renewed there. A claim ends with its write, or ``CLAIM_MS`` after the last attempt.
@@ -154,10 +154,9 @@ class CacheMarks:
         """Whether no write needs to ask."""
         return not (self.marks.by_path or self.claims.by_path)
 
-    def recall(self, session_id: int, path: bytes, time_ms: int, *, may_expire: bool) -> bool:
+    def recall(self, session_id: int, path: bytes, time_ms: int) -> bool:
         """Whether a write of this session must wait. If so, claim the path and tell the caches."""
-        if may_expire:
-            self.expire(path, time_ms)
+        self.expire(path, time_ms)
         if path not in self.marks.by_path:
             return False
         if not self.claims.lasts(path, time_ms):

@@ -13,6 +13,7 @@ from typing import Final
 from quorate.protocol.cache_marks import (
     DATA_BYTES_MAX,
     DROP,
+    LEASE_MS_MAX,
     MISSING,
     NOTE_BYTES_MAX,
     RECALL,
@@ -81,7 +82,7 @@ def _take(state: State, session: Session, path: bytes, token: int, note: bytes) 
     until_ms = marks.by_path.get(path, {}).get(holder, (0, b""))[0]
     has_room = until_ms > 0 or marks.has_room(session.session_id, path)
     if has_room and not _is_awaited(state, path):
-        lease_ms = session.timeout_ms
+        lease_ms = min(session.timeout_ms, LEASE_MS_MAX)
         marks.put(path, holder, max(until_ms, state.time_ms + lease_ms), note)
     return lease_ms
 
@@ -106,7 +107,7 @@ def _changes_by_itself(state: State, path: bytes, znode: Znode | None) -> bool:
 
 def _is_awaited(state: State, path: bytes) -> bool:
     """Whether a mark would starve a write or a move, or meet one that cannot wait any more."""
-    if state.withholds or path in state.parking.waits or state.is_locked(path):
+    if path in state.parking.waits or state.is_locked(path):
         return True
     moving = None if state.group is None else state.group.moves.outgoing
     if moving is not None and moving.seals(path):
@@ -115,11 +116,10 @@ def _is_awaited(state: State, path: bytes) -> bool:
 
 
 def _recall(state: State, session: Session, path: bytes) -> bytes:
-    """After a restore, caches may have marks that the backup lacks."""
     if _may_write(state, session, path) and state.recall_copies(session.session_id, path):
         note = next(iter(state.cache_marks.marks.by_path[path].values()))[1]
         return b"\1" + encode_buffer(note)
-    return bytes([state.withholds]) + encode_buffer(b"")
+    return b"\0" + encode_buffer(b"")
 
 
 def _may_write(state: State, session: Session, path: bytes) -> bool:
@@ -156,8 +156,6 @@ def drop_own(state: State, session_id: int, path: bytes) -> bool:
 
 def overdue(state: State, time_ms: int, *, is_thorough: bool) -> list[bytes]:
     """The paths with rows for the leader to reap: all, or those at which a write is parked."""
-    if state.withholds:
-        return []
     marks, claims = state.cache_marks.marks, state.cache_marks.claims
     paths = [*marks.by_path, *claims.by_path] if is_thorough else list(state.parking.waits)
     return [path for path in paths if marks.ended(path, time_ms) or claims.ended(path, time_ms)]

@@ -27,7 +27,7 @@ from quorate.client.core.recipes.participant import (
 from quorate.client.errors import Unreachable
 from quorate.client.values import Znode
 from quorate.errors import QuorateError
-from quorate.protocol.cache_marks import MISSING
+from quorate.protocol.cache_marks import LEASE_MS_MAX, MISSING
 
 _TOKEN_MAX: Final = (1 << 63) - 1
 
@@ -169,9 +169,9 @@ class CacheCore(Participant):
 
     def _renew(self, copy: Copy) -> Steps[None]:
         """Sleep for about half the copy's lease, then renew it."""
-        now_ms, timeout_ms = self.core.now_ms, self.core.session.timeout_ms
-        due_ms = copy.until_ms - timeout_ms // 2
-        due_ms -= due_ms % max(timeout_ms // 16, 1)  # so that many caches share a round trip
+        now_ms, lease_ms = self.core.now_ms, min(self.core.session.timeout_ms, LEASE_MS_MAX)
+        due_ms = copy.until_ms - lease_ms // 2
+        due_ms -= due_ms % max(lease_ms // 16, 1)  # so that many caches share a round trip
         if now_ms < due_ms:
             yield due_ms
             return

@@ -19,6 +19,9 @@ WORKLOADS: Final = ("locks", "jobs", "operated-jobs", "caches", "feeds")
 TIMEOUT_MAX_MS: Final = 4_000
 """The longest session timeout in a run with a disaster, and so the wait after it."""
 
+COPIES_WAIT_MS: Final = 500
+"""For runs without caches. The usual wait would keep all clients out until holds are granted."""
+
 
 def has_disaster(scenario: Scenario) -> bool:
     """Whether the cluster is lost in this run."""

@@ -34,7 +34,7 @@ from quorate.lab.simulation.workloads.small_recipes import VERBS, SmallRecipes
 from quorate.lab.simulation.workloads.step_plan import StepPlan
 from quorate.lab.simulation.workloads.syntax import ParsedStep
 from quorate.lab.simulation.workloads.workload import Stage
-from quorate.protocol.cache_marks import MISSING
+from quorate.protocol.cache_marks import LEASE_MS_MAX, MISSING
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.tree.tree import Tree
 
@@ -126,6 +126,7 @@ class CachesWorkload(ProgramWorkload):
     """Programs with one cache each."""
 
     usual_duration_us = 5 * SECOND
+    copies_wait_ms = LEASE_MS_MAX
     plan = staticmethod(_Plan.draw_steps)
     parse_step = STEPS
 
@@ -138,7 +139,6 @@ class CachesWorkload(ProgramWorkload):
         self._calls: dict[object, tuple[ClientProcess, ParsedStep]] = {}  # by task
         self._states = [MISSING]  # each mzxid and aversion that the znode has had
         self._lost: list[tuple[int, int]] = []  # the last state of each lost cluster
-        self._restored_at = 0  # where the states after the latest restore begin
         self._histories = [ZnodeHistory(each.group) for each in stage.clusters]
         self._zxids = [0] * len(stage.clusters)  # up to which each history is in those states
         self._due_us = 0  # counts from the first look, which a joining node can put off
@@ -150,11 +150,10 @@ class CachesWorkload(ProgramWorkload):
         replica.state_machine = recorded
 
     def _on_restored(self, tree: Tree) -> None:
-        """A copy that the backup does not know may be served until its lease ends."""
+        """A copy that the backup does not know may be served, but not after a write."""
         znode = tree.znodes.get(PATH.encode())
         self._lost.append(self._states[-1])
         self._states.append(MISSING if znode is None else (znode.mzxid, znode.aversion))
-        self._restored_at = len(self._states)
         self._recipes.on_restored(tree)
         super()._on_restored(tree)
 
@@ -169,8 +168,7 @@ class CachesWorkload(ProgramWorkload):
                 for state in map(_state_of, versions):
                     self._states += [state] * (state != self._states[-1])
         if len(self._states) > before:
-            if not tree.state.withholds:
-                self._lost.clear()
+            self._lost.clear()
             for process, cache in self._open_caches():
                 self._serves(process, cache)
                 if process.route.rng.chance(0.5):  # while its node may still lag
@@ -216,11 +214,7 @@ class CachesWorkload(ProgramWorkload):
         elif step.verb == "delete":
             await self._caches[process].delete(timeout_ms=timeout_ms)
         else:
-            stat = await self._caches[process].set(b"", timeout_ms=timeout_ms)
-            if (stat.mzxid, stat.aversion) in self._states[self._restored_at :]:
-                self._lost.clear()  # such a write waits for the leases from before a restore
-                for each in self._open_caches():
-                    self._serves(*each)
+            await self._caches[process].set(b"", timeout_ms=timeout_ms)
         self._counts["writes"] += 1
         self._report_event(process.name, f"{step.verb} {PATH}: done")
 

@@ -6,13 +6,14 @@ task of that process, so no step blocks its client's next one, and a dead proces
 
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.lab.simulation.checks.locks import LockChecker
-from quorate.lab.simulation.faults.disaster_plan import TIMEOUT_MAX_MS, has_disaster
+from quorate.lab.simulation.faults.disaster_plan import COPIES_WAIT_MS, TIMEOUT_MAX_MS, has_disaster
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import FAULTS, ONE_SIDED_RESETS, ClientProcess
 from quorate.lab.simulation.model.host import Host
@@ -55,6 +56,7 @@ class ProgramWorkload(ServerWorkload):
     """The processes of the clients, by the clients' numbers."""
 
     parse_step: Callable[..., ParsedStep] = PROCESS_STEPS
+    copies_wait_ms = COPIES_WAIT_MS
 
     def enter(self, stage: Stage) -> None:
         """Set up the check of leases. A client's process starts with its first step."""
@@ -73,7 +75,8 @@ class ProgramWorkload(ServerWorkload):
         if has_disaster(self._scenario):
             more["session_timeout_max_ms"] = TIMEOUT_MAX_MS
         # The path of an unused lock is deleted soon.
-        return server_settings(self._scenario.settings, reap_interval_ms=1_000, **more)
+        settings = server_settings(self._scenario.settings, reap_interval_ms=1_000, **more)
+        return replace(settings, copies_wait_ms=self.copies_wait_ms)
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Show the checkers a node's tree, then send the node's replies."""

@@ -16,6 +16,7 @@ from quorate.errors import UsageError
 from quorate.lab.simulation.checks.locks import Attempt, LockChecker
 from quorate.lab.simulation.checks.lost_groups import LossChecker
 from quorate.lab.simulation.exemptions import Exemption
+from quorate.lab.simulation.faults.disaster_plan import COPIES_WAIT_MS
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, ClientProcess, sleep
 from quorate.lab.simulation.model.cluster import VirtualCluster
@@ -66,7 +67,7 @@ class LostGroupsWorkload(GroupsWorkload):
             session_timeout_max_ms=TIMEOUT_MAX_MS,
             is_group_lost=host.group == ROOT_GROUP and self._losses.is_root_lost,
         )
-        return replace(settings, service=service)
+        return replace(settings, service=service, copies_wait_ms=COPIES_WAIT_MS)
 
     def _watch(self, host: Host, server: CoordinationServer) -> None:
         for heard in self._losses.heard.get(host.group, ()):
