@@ -17,6 +17,7 @@ from quorate import (
     State,
 )
 from quorate.cli.actors import private
+from quorate.client.core.login import Refusals
 from quorate.client.errors import ClientClosed
 from quorate.client.recipes.setting import Setting
 from quorate.client.watch import Watch
@@ -334,6 +335,39 @@ async def test_a_setting_raises_while_the_certificate_is_refused(cluster, ann, b
     with cluster.cut(ann):
         await asyncio.sleep(15)
         assert await limit.get() == 2
+
+
+@catches(rewritten(Refusals.judge, "now_ms - self._first_ms >= timeout_ms", "False"))
+@in_virtual_time(nodes=3)
+async def test_a_refused_certificate_is_reported_although_the_other_address_is_down(cluster, bob):
+    """No majority of addresses refuses it, and yet it will never be served."""
+    down = next(node for node in cluster.nodes() if node is not cluster.leader())
+    await bob.create("/limit", b"1")
+    async with cluster.connect(",".join(map(cluster.address, (down, cluster.leader())))) as ann:
+        limit, core = ann.follow("/limit", int), ann._entry
+        assert await limit.get() == 1
+        core.opened = lambda now_ms, _ends: core.refused("it has expired", now_ms)
+        cluster.stop(down)
+        cluster.disconnect(ann)
+        await asyncio.sleep(20)
+        with pytest.raises(AuthFailed, match="it has expired"):
+            await limit.get()
+
+
+@catches(IGNORES_REFUSALS)
+@in_virtual_time(**SECURED, groups=2)
+async def test_a_setting_raises_if_only_its_group_refuses_the_password(cluster, accept):
+    """That closes one session, and not the client."""
+    accept(cluster.nodes(1) + cluster.nodes(2), "old")
+    async with cluster.connect(cluster.hosts(2), auth=ANN) as ann:
+        await ann.create("/limit", b"1")
+        limit = ann.follow("/limit", int)
+        assert await limit.get() == 1
+        accept(cluster.nodes(1), "new")
+        cluster.disconnect(ann)
+        await asyncio.sleep(15)
+        with pytest.raises(AuthFailed, match="'ann'"):
+            await limit.get()
 
 
 @catches(IGNORES_REFUSALS)

@@ -58,7 +58,7 @@ class Refusals:
         self.is_shut_out = False
         self._round: list[QuorateError | None] = []
         self._count = 0
-        self._first_login_ms: int | None = None
+        self._first_ms: int | None = None
 
     def judge(
         self,
@@ -88,11 +88,11 @@ class Refusals:
         refused, self._round = [each for each in self._round if each is not None], []
         self._count += len(refused)
         logins = [each for each in refused if not isinstance(each, CertificateRefused)]
-        if logins:
-            if self._first_login_ms is None:
-                self._first_login_ms = now_ms
-            if not is_running or now_ms - self._first_login_ms >= timeout_ms:
-                return logins[0]
+        if self._first_ms is None:
+            self._first_ms = now_ms
+        if now_ms - self._first_ms >= timeout_ms:
+            self.pause_ms = ROUND_PAUSE_MS
+            return (logins or refused)[0]
         if is_running and self._count < REFUSALS_MIN:
             return None
         self.pause_ms = ROUND_PAUSE_MS

@@ -525,7 +525,7 @@ class SessionCore(SessionState):
     @property
     def lasting_refusal(self) -> QuorateError | None:
         """Like ``refusal``, but kept during further attempts, until the session is connected."""
-        return self._refusals.verdict
+        return self.failure or self._refusals.verdict
 
     @property
     def _is_running(self) -> bool:
