@@ -48,7 +48,7 @@ from quorate.client.recipes.cache import Cache
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes, get_or_none, last_change
-from quorate.client.recipes.guarded import read, write, write_all
+from quorate.client.recipes.guarded import one_write, read, write, write_all
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.inheriting import ensure_inheriting, is_present, resolved
 from quorate.client.recipes.job import Job
@@ -364,6 +364,7 @@ class Client:
 
     # ---- writing -------------------------------------------------------------------------------
 
+    @one_write
     async def create(
         self,
         path: str,
@@ -429,6 +430,7 @@ class Client:
             )
         return Created(created[len(self._root) :], stat)
 
+    @one_write
     async def ensure(
         self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: Duration | None = None
     ) -> None:
@@ -508,6 +510,7 @@ class Client:
             return await self._call(request, timeout_ms)
         return await self._call_if(condition_of(wire_path, path, if_unchanged), request, timeout_ms)
 
+    @one_write
     async def delete(
         self,
         path: str,
@@ -594,6 +597,7 @@ class Client:
         """
         return Transaction(self._engine, self._root, under, timeout_ms)
 
+    @one_write
     async def transact(
         self,
         function: Callable[[Transaction], Awaitable[T]],
@@ -883,6 +887,7 @@ class Client:
         """
         return Cache(self, self._engine, path, self._root, acl)
 
+    @one_write
     async def update(
         self,
         path: str,
@@ -1043,6 +1048,7 @@ class Client:
         """
         return await self._call(requests.get_acl(encode_path(path, self._root), path), timeout_ms)
 
+    @one_write
     async def set_acl(
         self,
         path: str,

@@ -7,13 +7,13 @@ context from its copies, since only that context can reset it.
 """
 
 import os
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from contextvars import Context, ContextVar, Token, copy_context
 from functools import partial
 from typing import Any, Final
 
-from quorate.client.core.guard import Block, Guard, refusal_of
+from quorate.client.core.guard import NOT_AWAITED, Block, Guard, refusal_of
 from quorate.client.core.lease import LEASE_ENDED
 from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.core.recipes.participant import Stage
@@ -94,6 +94,7 @@ class ContextGuard(Guard):
 
 GUARD: Final[ContextVar[ContextGuard | None]] = ContextVar("quorate_guard", default=None)
 _ENTRY: Final[ContextVar[None]] = ContextVar("quorate_entry")
+_BEGUN: Final[ContextVar[Sequence[Block]]] = ContextVar("quorate_begun", default=())
 
 
 def _blocks() -> tuple[EnteredBlock, ...]:
@@ -112,6 +113,9 @@ def _set(blocks: Iterable[EnteredBlock]) -> None:
 
 def require_holds(where: str) -> ContextGuard | None:
     """Return the caller's guard, if any; raise ``HoldLostBefore`` if it may not write."""
+    for begun in _BEGUN.get():
+        if begun.is_released:
+            raise refusal_of(where, begun.holder, NOT_AWAITED)
     blocks = _valid_blocks()
     if len(blocks) != len(_blocks()):
         _set(blocks)
@@ -119,6 +123,19 @@ def require_holds(where: str) -> ContextGuard | None:
         if reason := block.doubt():
             raise refusal_of(where, block.holder, reason)
     return GUARD.get()
+
+
+@contextmanager
+def same_holds() -> Iterator[None]:
+    """Refuse the writes made in here once a hold that guards the caller now is released."""
+    begun = [*_BEGUN.get(), *(each for each in _blocks() if not each.is_released)]
+    token = _BEGUN.set(begun)
+    try:
+        yield
+    finally:
+        begun.clear()  # for the tasks that a user's function has started meanwhile
+        with suppress(ValueError):  # the collector closes a dropped coroutine in any context
+            _BEGUN.reset(token)
 
 
 def require_order(engine: Any, guard: ContextGuard | None, where: str, why: object = "") -> None:
@@ -148,6 +165,7 @@ def unguarded_context() -> Context:
     """A copy of the current context without its guard, for work that is no part of a block."""
     context = copy_context()
     context.run(GUARD.set, None)
+    context.run(_BEGUN.set, ())
     return context
 
 

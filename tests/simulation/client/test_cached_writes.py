@@ -7,6 +7,7 @@ import pytest
 
 import quorate
 from quorate import merging
+from quorate.client import guards
 from quorate.client.core.guard import Guard
 from quorate.client.core.put_off import PutOff
 from quorate.client.core.recipes.cache import CacheCore
@@ -580,6 +581,62 @@ async def test_queued_transactions_do_not_outlast_their_hold(cluster, ann, bob):
 async def test_a_write_keeps_its_pin_when_its_block_ends(cluster, ann, bob):
     """The release waits for it."""
     await write_in_a_failing_block(cluster, ann, bob, [bob.set("/a/x", b"new")])
+
+
+async def set_in_a_transact(client):
+    async def change(it):
+        await it.get("/a/x")
+        it.set("/a/x", b"new")
+
+    await client.transact(change)
+
+
+OF_SEVERAL_STEPS = {
+    "cache": lambda client: client.cache("/a/x").set(b"new"),
+    "update": lambda client: client.update("/a/x", lambda _: b"new"),
+    "recursive delete": lambda client: client.delete("/a", recursive=True),
+    "parents": lambda client: client.create("/b/c", make_parents=True),
+    "setting": lambda client: client.follow("/b", int).set(1),
+    "transact": set_in_a_transact,
+}
+
+
+@pytest.mark.parametrize("name", OF_SEVERAL_STEPS)
+@catches(rewritten(guards.require_holds, "if begun.is_released:", "if False:"))
+def test_a_call_of_several_steps_ends_with_its_block(name):
+    """Its later steps would take effect under the next holder."""
+
+    @in_virtual_time(nodes=3)
+    async def run(cluster, ann):
+        await ann.create("/a/x", make_parents=True)
+        async with ann.lock("/lock"):
+            write = asyncio.create_task(OF_SEVERAL_STEPS[name](ann))
+            await asyncio.sleep(0)
+        with pytest.raises(quorate.HoldLostBefore, match="without waiting"):
+            await write
+        assert ((await ann.get("/a/x")).data, await ann.exists("/b")) == (b"", None)
+
+    run()
+
+
+@in_virtual_time()
+async def test_a_task_that_outlives_such_a_call_is_free_after_the_block(ann):
+    """It has inherited the context of the call."""
+    tasks, released = [], asyncio.Event()
+
+    async def write_later():
+        await released.wait()
+        await ann.set("/a", b"later")
+
+    def change(_old):
+        tasks.append(asyncio.create_task(write_later()))
+        return b""
+
+    async with ann.lock("/lock"):
+        await ann.update("/a", change)
+    released.set()
+    await asyncio.gather(*tasks)
+    assert (await ann.get("/a")).data == b"later"
 
 
 @catches(rewritten(PutOff.let_recipes_pass, " or request is self._orphan", ""))

@@ -32,6 +32,7 @@ from quorate.client.errors import (
 from quorate.client.guards import require_holds
 from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.races import Races
+from quorate.client.recipes.guarded import one_write
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.inheriting import resolved
 from quorate.client.transaction import Result, Transaction
@@ -108,6 +109,7 @@ class Cache:
                 return copy.znode
         return await engine.with_driver(partial(self._caching.read, due_ms))
 
+    @one_write
     async def set(
         self,
         data: bytes,
@@ -136,6 +138,7 @@ class Cache:
             except (NodeExists, NoNode) as error:
                 races.lose(f"set {shown_path(path)}", error)
 
+    @one_write
     async def delete(
         self,
         *,

@@ -8,8 +8,9 @@ guards its writes. Transactions across groups keep no order, so with groups anot
 calls of a block one after the other.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
+from functools import wraps
 from typing import Any, Final, cast
 
 from quorate.client.core import requests
@@ -19,7 +20,14 @@ from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.requests import Multi, Request
 from quorate.client.engine import Engine
 from quorate.client.errors import NoNode, Unsupported, where_of
-from quorate.client.guards import GUARD, ContextGuard, EnteredBlock, require_holds, require_order
+from quorate.client.guards import (
+    GUARD,
+    ContextGuard,
+    EnteredBlock,
+    require_holds,
+    require_order,
+    same_holds,
+)
 from quorate.client.placement import core_of
 from quorate.client.values import State
 from quorate.errors import QuorateError, Refused, UsageError
@@ -29,6 +37,21 @@ from quorate.protocol.zookeeper import OpCode
 _HOLDING: Final = Stage.HOLDING
 _CREATES: Final = frozenset({OpCode.CREATE2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL})
 _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
+
+
+def one_write[**P, T](
+    call: Callable[P, Coroutine[Any, Any, T]],
+) -> Callable[P, Coroutine[Any, Any, T]]:
+    """For a call of several steps, which could otherwise go on unguarded after its block."""
+
+    @wraps(call)
+    async def guarded(*args: P.args, **kwargs: P.kwargs) -> T:
+        if GUARD.get() is None:
+            return await call(*args, **kwargs)
+        with same_holds():
+            return await call(*args, **kwargs)
+
+    return guarded
 
 
 def write[T](engine: Engine, request: Request[T]) -> Awaitable[T]:
@@ -48,6 +71,7 @@ def write[T](engine: Engine, request: Request[T]) -> Awaitable[T]:
     return _write_in_turn(engine, request)
 
 
+@one_write
 async def _write_in_turn[T](engine: Engine, request: Request[T]) -> T:
     leave = await wait_for_turn(engine, request.due_ms)
     if engine.router is None:  # its session keeps the order

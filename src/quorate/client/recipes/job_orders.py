@@ -10,6 +10,7 @@ from quorate.client.config.address import Duration, join
 from quorate.client.engine import Engine
 from quorate.client.errors import NodeExists, NoNode, Refused, shown_path
 from quorate.client.recipes.follow import get_or_none
+from quorate.client.recipes.guarded import one_write
 from quorate.client.run import RunInfo, info_of
 from quorate.client.values import READ_ACL
 from quorate.protocol import job_record
@@ -32,6 +33,7 @@ class JobOrders:
         self._client, self._engine, self._path = client, engine, path
         self._due_ms = engine.due(timeout_ms)
 
+    @one_write
     async def run_now(self) -> None:
         record, processes = await self._read()
         if record.is_command:
@@ -53,6 +55,7 @@ class JobOrders:
         except NoNode:
             await self._give(REQUESTED)
 
+    @one_write
     async def pause(self) -> bool:
         record, processes = await self._read()
         if not record.is_command:

@@ -26,6 +26,7 @@ from quorate.client.errors import (
 )
 from quorate.client.placement import core_of
 from quorate.client.recipes.follow import Changes, get_or_none
+from quorate.client.recipes.guarded import one_write
 from quorate.client.values import OPEN_ACL, AclEntry, Event, State
 from quorate.client.watch import Watch
 
@@ -109,6 +110,7 @@ class Setting(Changes[T]):
             self._is_stale, self._last = False, object()  # wait for a change, and yield any value
             raise
 
+    @one_write
     async def set(
         self, value: T, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: Duration | None = None
     ) -> None:

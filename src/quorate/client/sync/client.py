@@ -50,7 +50,7 @@ from quorate.client.sync.recipes.cache import Cache
 from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes, get_or_none, last_change
-from quorate.client.sync.recipes.guarded import read, write, write_all
+from quorate.client.sync.recipes.guarded import one_write, read, write, write_all
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import ensure_inheriting, is_present, resolved
 from quorate.client.sync.recipes.job import Job
@@ -356,6 +356,7 @@ class Client:
 
     # ---- writing -------------------------------------------------------------------------------
 
+    @one_write
     def create(
         self,
         path: str,
@@ -413,6 +414,7 @@ class Client:
             created, stat = self._call(requests.create(part, wire_path, path), self._left(due_ms))
         return Created(created[len(self._root) :], stat)
 
+    @one_write
     def ensure(
         self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: Duration | None = None
     ) -> None:
@@ -492,6 +494,7 @@ class Client:
             return self._call(request, timeout_ms)
         return self._call_if(condition_of(wire_path, path, if_unchanged), request, timeout_ms)
 
+    @one_write
     def delete(
         self,
         path: str,
@@ -578,6 +581,7 @@ class Client:
         """
         return Transaction(self._engine, self._root, under, timeout_ms)
 
+    @one_write
     def transact(
         self,
         function: Callable[[Transaction], T],
@@ -863,6 +867,7 @@ class Client:
         """
         return Cache(self, self._engine, path, self._root, acl)
 
+    @one_write
     def update(
         self,
         path: str,
@@ -1021,6 +1026,7 @@ class Client:
         """
         return self._call(requests.get_acl(encode_path(path, self._root), path), timeout_ms)
 
+    @one_write
     def set_acl(
         self,
         path: str,

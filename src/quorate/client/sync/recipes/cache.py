@@ -33,6 +33,7 @@ from quorate.client.guards import require_holds
 from quorate.client.hooks.statements import entering, watched_exit
 from quorate.client.races import Races
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.guarded import one_write
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.inheriting import resolved
 from quorate.client.sync.transaction import Result, Transaction
@@ -109,6 +110,7 @@ class Cache:
                 return copy.znode
         return engine.with_driver(partial(self._caching.read, due_ms))
 
+    @one_write
     def set(
         self,
         data: bytes,
@@ -137,6 +139,7 @@ class Cache:
             except (NodeExists, NoNode) as error:
                 races.lose(f"set {shown_path(path)}", error)
 
+    @one_write
     def delete(
         self,
         *,

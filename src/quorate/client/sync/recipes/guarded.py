@@ -11,6 +11,7 @@ calls of a block one after the other.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import wraps
 from typing import Any, Final, cast
 
 from quorate.client.core import requests
@@ -19,7 +20,14 @@ from quorate.client.core.guard import refusal_of
 from quorate.client.core.recipes.participant import Stage
 from quorate.client.core.requests import Multi, Request
 from quorate.client.errors import NoNode, Unsupported, where_of
-from quorate.client.guards import GUARD, ContextGuard, EnteredBlock, require_holds, require_order
+from quorate.client.guards import (
+    GUARD,
+    ContextGuard,
+    EnteredBlock,
+    require_holds,
+    require_order,
+    same_holds,
+)
 from quorate.client.placement import core_of
 from quorate.client.sync.engine import Engine
 from quorate.client.values import State
@@ -30,6 +38,21 @@ from quorate.protocol.zookeeper import OpCode
 _HOLDING: Final = Stage.HOLDING
 _CREATES: Final = frozenset({OpCode.CREATE2, OpCode.CREATE_CONTAINER, OpCode.CREATE_TTL})
 _PARTS: Final = _CREATES | {OpCode.SET_DATA, OpCode.DELETE}
+
+
+def one_write[**P, T](
+    call: Callable[P, T],
+) -> Callable[P, T]:
+    """For a call of several steps, which could otherwise go on unguarded after its block."""
+
+    @wraps(call)
+    def guarded(*args: P.args, **kwargs: P.kwargs) -> T:
+        if GUARD.get() is None:
+            return call(*args, **kwargs)
+        with same_holds():
+            return call(*args, **kwargs)
+
+    return guarded
 
 
 def write[T](engine: Engine, request: Request[T]) -> T:
@@ -49,6 +72,7 @@ def write[T](engine: Engine, request: Request[T]) -> T:
     return _write_in_turn(engine, request)
 
 
+@one_write
 def _write_in_turn[T](engine: Engine, request: Request[T]) -> T:
     leave = wait_for_turn(engine, request.due_ms)
     if engine.router is None:  # its session keeps the order

@@ -12,6 +12,7 @@ from quorate.client.errors import NodeExists, NoNode, Refused, shown_path
 from quorate.client.run import RunInfo, info_of
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import get_or_none
+from quorate.client.sync.recipes.guarded import one_write
 from quorate.client.values import READ_ACL
 from quorate.protocol import job_record
 from quorate.protocol.extensions import UPGRADE_STEP
@@ -33,6 +34,7 @@ class JobOrders:
         self._client, self._engine, self._path = client, engine, path
         self._due_ms = engine.due(timeout_ms)
 
+    @one_write
     def run_now(self) -> None:
         record, processes = self._read()
         if record.is_command:
@@ -54,6 +56,7 @@ class JobOrders:
         except NoNode:
             self._give(REQUESTED)
 
+    @one_write
     def pause(self) -> bool:
         record, processes = self._read()
         if not record.is_command:

@@ -14,7 +14,7 @@ from quorate.client.core.recipes.contender import ContenderCore
 from quorate.client.errors import NoNode, TimedOutBefore, Unreachable, Unsupported, shown_path
 from quorate.client.guards import GUARD, require_holds, require_order
 from quorate.client.sync.engine import Engine
-from quorate.client.sync.recipes.guarded import wait_for_turn
+from quorate.client.sync.recipes.guarded import one_write, wait_for_turn
 from quorate.client.values import OPEN_ACL, AclEntry, State
 from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
 from quorate.late_imports import late_import
@@ -129,6 +129,7 @@ class ObjectLink:
             if tag != WITHDRAWN:
                 return answer
 
+    @one_write
     def _guarded_command(self, name: bytes, asked: bytes) -> bytes:
         """A blocked command runs out of its session's order, so its holders must know of it."""
         noted: list[tuple[ContenderCore, requests.Request[bytes]]] = []

@@ -27,6 +27,7 @@ from quorate.client.errors import (
 from quorate.client.placement import core_of
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import Changes, get_or_none
+from quorate.client.sync.recipes.guarded import one_write
 from quorate.client.sync.watch import Watch
 from quorate.client.values import OPEN_ACL, AclEntry, Event, State
 
@@ -110,6 +111,7 @@ class Setting(Changes[T]):
             self._is_stale, self._last = False, object()  # wait for a change, and yield any value
             raise
 
+    @one_write
     def set(
         self, value: T, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: Duration | None = None
     ) -> None:
