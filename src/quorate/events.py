@@ -180,7 +180,10 @@ LEADER_LOST = Event(
     "the node does not serve",
 )
 SERVING = Event(
-    "serving", INFO, "serves clients in epoch {epoch}", "this node is the established leader"
+    "serving",
+    INFO,
+    "serves clients in epoch {epoch}",
+    "this node is the established leader; after a restore, it first waits for old caches",
 )
 
 # ---- members and links ---------------------------------------------------------------------------

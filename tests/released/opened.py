@@ -88,7 +88,7 @@ class OpenedNodes:
         self.now_ms = 0
 
     def run_until_settled(self) -> None:
-        """Let time pass until all serve, and have applied all that there is."""
+        """Let time pass until all can commit, and have applied all that there is."""
         for _ in range(_STEPS_MAX):
             self.now_ms += _STEP_MS
             for node in self.nodes.values():
@@ -99,7 +99,7 @@ class OpenedNodes:
                     break
             pages = [node.server.status() for node in self.nodes.values()]
             ends = {page[key] for page in pages for key in ("applied_index", "last_index")}
-            if all(page["serving"] for page in pages) and len(ends) == 1:
+            if all(node.server.can_commit() for node in self.nodes.values()) and len(ends) == 1:
                 return
         raise AssertionError(f"not settled: {pages}")
 

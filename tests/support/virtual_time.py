@@ -37,6 +37,7 @@ from quorate.lab.simulation.workloads.groups.namespace import SECRET, Namespace,
 from quorate.lab.simulation.workloads.groups.processes import SAMPLE_US, NodeSupervisor
 from quorate.lab.simulation.workloads.servers import build_server
 from quorate.lab.simulation.world import GroupWorld, World
+from quorate.protocol.cache_marks import LEASE_MS_MAX
 from quorate.protocol.handshake import encode_connect
 from quorate.protocol.zookeeper import OpCode, encode_request
 from quorate.replication.turn import ReplicaSettings
@@ -101,6 +102,7 @@ class SimulatedCluster:
         spares: further machines in each group, for nodes that a test adds.
         apart_ms: the round trip between any two groups. A client is beside the one that it enters.
         replica: fields of ``ReplicaSettings``.
+        copies_wait_ms: as in ``ServerSettings``.
         **service: fields of ``ServiceSettings``.
 
     Attributes:
@@ -110,12 +112,24 @@ class SimulatedCluster:
 
     checks_groups = False
 
-    def __init__(self, *, nodes=1, spares=0, groups=1, seed=0, apart_ms=0, replica=None, **service):
+    def __init__(
+        self,
+        *,
+        nodes=1,
+        spares=0,
+        groups=1,
+        seed=0,
+        apart_ms=0,
+        replica=None,
+        copies_wait_ms=LEASE_MS_MAX,
+        **service,
+    ):
         self.world = World(seed)
         self.loop = _LoggingLoop(self.world, self.world.rng("loop"))
         self.sockets = _Sockets(self.world, {})
         self.sockets.apart_ms = apart_ms
         self._replica, self._service = ReplicaSettings(**replica or {}), service
+        self._copies_wait_ms = copies_wait_ms
         self._clients = self._blocked_until_us = 0
         self.groups = {
             number: self._make_group(number, nodes, spares) for number in range(1, groups + 1)
@@ -152,6 +166,7 @@ class SimulatedCluster:
             engine=EngineSettings(lease_reads=service["fresh_reads"]),
             replica=self._replica,
             service=ServiceSettings(**service),
+            copies_wait_ms=self._copies_wait_ms,
         )
         members = self.groups[node.group].first_configuration(node)
         return build_server(

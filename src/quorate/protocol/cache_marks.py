@@ -22,6 +22,11 @@ RECALL_EVENT: Final = 0x717C
 LEASE_MS_MAX: Final = 8_000
 """A restored cluster waits so long for marks that it lacks. The shell waits 10 s for a write."""
 
+AWAITS_COPIES: Final = (
+    f"the cluster was restored, and waits up to {LEASE_MS_MAX // 1000} s for old caches before it "
+    "serves clients"
+)
+
 NOTE_BYTES_MAX: Final = 100
 DATA_BYTES_MAX: Final = 512
 """More takes a read of its own, since a node cannot hold back the replies to writes."""

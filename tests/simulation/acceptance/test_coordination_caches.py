@@ -11,7 +11,7 @@ from quorate.lab.simulation.workloads.catalogue import workload_named
 from support.caches import NO_COPY, filled, seconds_of, served
 from support.virtual_time import in_virtual_time, until
 
-LEASE = 10
+LEASE = 8
 SLACK = 0.15  # for a few round trips
 
 

@@ -122,7 +122,7 @@ async def test_caches_check_their_znodes_together(client, count):
     for cache in caches:
         await cache.get()
     turns = count(Traffic, "submit", lambda _traffic, _request, now_ms: now_ms)
-    await asyncio.sleep(6)
+    await asyncio.sleep(5)
     assert turns.total() == MANY
     assert len(turns) <= 2
 

@@ -19,7 +19,7 @@ from quorate.client.jobs.schedule import Every
 from quorate.client.recipes.job import Job
 from quorate.lab.mutants.mutant import Patches
 from quorate.protocol import job_record
-from simulation.client.test_restores import back_up, now, restore, restored
+from simulation.client.test_restores import WAIT_SECONDS, back_up, now, restore, restored
 from support.mutants import catches
 from support.virtual_time import in_virtual_time, until
 
@@ -296,7 +296,7 @@ async def test_the_next_leader_waits_for_a_run_that_has_not_stopped_at_its_limit
             assert (await outcomes(bob))[0] == ("request", 1, "failed")
 
 
-@restored()
+@restored(copies_wait_ms=0)
 async def test_a_request_after_a_restore_outlasts_the_one_in_the_backup(cluster, ann):
     """The backup still shows the old process, so the request comes before any leader."""
     work = Work(seconds=1)
@@ -378,7 +378,7 @@ def dates_a_request_by_its_ctime(patches):
 
 
 @catches(dates_a_request_by_its_ctime)
-@restored()
+@restored(copies_wait_ms=0)
 async def test_a_request_in_the_millisecond_of_a_restore_is_served(cluster, ann):
     """It is not taken for one from the backup. The node's clock stands still until it has come."""
     work = Work()
@@ -392,7 +392,7 @@ async def test_a_request_in_the_millisecond_of_a_restore_is_served(cluster, ann)
         async with cluster.connect() as bob:
             await bob.job(PATH).run_now()
     async with cluster.connect() as bob, bob.job(PATH, work.perform, every_ms=DAY):
-        await asyncio.sleep(14)
+        await asyncio.sleep(WAIT_SECONDS + 4)
     assert len(work.runs) == 1
 
 

@@ -274,12 +274,13 @@ def test_no_write_passes_a_copy_that_the_backup_does_not_know(way):
                 restoring = asyncio.create_task(restore(cluster, way))
                 await asyncio.sleep(COPIES_SECONDS / 2)
                 reasons = [node.core.why_not_ready() for node in cluster.nodes()]
+                warned = warnings(cluster.leader().core.health())
                 async with cluster.connect() as bob:
                     await bob.set("/c", b"new")
                     assert served(copy) == NO_COPY
                     assert served(await filled(bob.cache("/c"))) != NO_COPY
                     assert now() - await restoring < WAIT_SECONDS - 3
-                assert all("was restored, and waits 4." in each for each in reasons), reasons
+                assert all("was restored, and waits" in each for each in [*reasons, warned[1]])
 
     scenario()
 

@@ -18,11 +18,12 @@ from quorate.replication.zxid_floor import (
     floor_in,
     raised,
 )
-from quorate.service.server import CoordinationServer
+from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.tree.objects.znodes import SEED_SHIFT
 from support.server_trio import WALL_MS, Trio
 
 RESTORED = before_era_after(0) + 1
+NO_CACHES = ServerSettings(copies_wait_ms=0)
 
 
 def floor_of(wall_ms: int, date_ms: int) -> int | None:
@@ -63,7 +64,7 @@ def test_a_cluster_that_was_never_restored_counts_from_one() -> None:
 @pytest.mark.parametrize("clients", [1, 3])
 def test_the_first_write_of_an_era_is_above_the_clock_on_all_nodes(clients: int) -> None:
     """Nothing changes until a client comes, to whichever node. The next leader jumps no more."""
-    trio = Trio(incarnation=RESTORED)
+    trio = Trio(incarnation=RESTORED, settings=NO_CACHES)
     servers = trio.servers.values()
     assert {server.service.tree.zxid for server in servers} == {0}
     connect(trio, clients)
@@ -81,7 +82,7 @@ def test_the_first_write_of_an_era_is_above_the_clock_on_all_nodes(clients: int)
 
 def test_a_client_that_has_seen_a_skipped_zxid_loses_its_session() -> None:
     """The ends of the gap were seen in this history, so these clients keep theirs."""
-    trio = Trio(incarnation=RESTORED)
+    trio = Trio(incarnation=RESTORED, settings=NO_CACHES)
     ((server, _),) = trio.connect(1)
     (session_id,) = server.service.tree.sessions
     floor = session_id - 1

@@ -60,7 +60,9 @@ def _row(node: LocalNode, page: dict[str, Any] | None, newest: int) -> list[Cell
         state = Painted(f"dead ({node.exit_reason()})", "red")
     elif page is not None:
         role, zxid = str(page["role"]), f"0x{int(page.get('zxid', 0)):x}"
-        state = "serving" if page.get("serving") else "waiting for a leader"
+        state = "not serving" if page.get("leader") else "waiting for a leader"
+        if page.get("serving"):
+            state = "serving"
         lag = str(max(0, newest - int(page["applied_index"])))
     return [
         *([str(node.group)] if node.group else []),

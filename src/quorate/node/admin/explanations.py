@@ -8,6 +8,8 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import Any
 
+from quorate.protocol.cache_marks import AWAITS_COPIES
+
 Status = dict[str, Any]
 STUCK_SECONDS = 5
 RESTORED = "the cluster was restored, and grants no lock, lease or ephemeral znode"
@@ -89,7 +91,8 @@ def _archive(status: Status) -> list[str]:
 def _restore(status: Status) -> list[str]:
     if not (left_ms := status.get("restore_wait_ms", 0)):
         return []
-    return [f"{RESTORED} for about {-(-left_ms // 1000)} s more, until the old leases are over"]
+    wait = f"{RESTORED} for about {-(-left_ms // 1000)} s more, until the old leases are over"
+    return [wait, AWAITS_COPIES] if status["why_not_serving"] == AWAITS_COPIES else [wait]
 
 
 def _group(status: Status) -> list[str]:

@@ -23,6 +23,8 @@ from quorate.client.core.recipes.participant import Participant
 from quorate.client.values import OPEN_ACL, Znode
 from quorate.errors import UsageError
 from quorate.lab.simulation.checks.znode_history import RecordedStateMachine, ZnodeHistory
+from quorate.lab.simulation.faults.actions import DISASTER
+from quorate.lab.simulation.faults.disaster_plan import has_disaster
 from quorate.lab.simulation.faults.draft import MS, SECOND
 from quorate.lab.simulation.model.client_process import CALL_ERRORS, FAULTS, ClientProcess
 from quorate.lab.simulation.model.host import Host
@@ -73,7 +75,8 @@ class _Plan(StepPlan):
     def draw(self) -> None:
         rng, scenario = self._rng, self._scenario
         for client in range(1, scenario.clients + 1):
-            options = ("hangup=100ms", "request=1s", "proxy", "unnumbered")
+            options = ["hangup=100ms", "request=1s", "proxy", "unnumbered"]
+            options += ["timeout=4s"] * has_disaster(scenario)  # a copy outlasts the restart
             self._add(0, client, " ".join(["settings", *(it for it in options if rng.chance(0.3))]))
         for draw, gaps_ms in (
             (self._get, (100,)),
@@ -85,7 +88,19 @@ class _Plan(StepPlan):
                 draw(rng.draw(scenario.duration_us), self._client())
         for _ in range(rng.draw(3)):
             self._unheard_recall(rng.draw(scenario.duration_us), self._client())
+        for action in scenario.actions:
+            if action.name == DISASTER:
+                self._copy_in_the_gap(action.at_us, self._client())
         self._make_some_resets_one_sided()
+
+    def _copy_in_the_gap(self, at_us: int, reader: int) -> None:
+        """Keep a copy that the next cluster has never heard of, and have the others write."""
+        self._add(max(0, at_us - 100 * MS), reader, "get")
+        self._add(max(0, at_us - MS), reader, "cut for=3s")
+        for client in range(1, self._scenario.clients + 1):
+            if client != reader:
+                for verb in ("reset", "create", "put"):
+                    self._add(at_us + MS, client, verb)
 
     def _unheard_recall(self, at_us: int, client: int) -> None:
         """Write while a cache hears nothing."""
