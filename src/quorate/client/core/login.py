@@ -46,7 +46,7 @@ class Refusals:
     Attributes:
         passwords: those that the present node has refused.
         pause_ms: the longest wait before the next attempt; None leaves it to the backoff.
-        verdict: the error that callers were last given; the client goes on trying.
+        lasting: the last refusal that was reported, or that came a timeout after the first one.
         is_shut_out: the client has given its session up, and waits for a password that works.
             One attempt is then a whole round, because each costs the cluster a write.
     """
@@ -54,11 +54,12 @@ class Refusals:
     def __init__(self) -> None:
         self.passwords: list[str] = []
         self.pause_ms: int | None = None
-        self.verdict: QuorateError | None = None
+        self.lasting: QuorateError | None = None
         self.is_shut_out = False
         self._round: list[QuorateError | None] = []
         self._count = 0
         self._first_ms: int | None = None
+        self._first_login_ms: int | None = None
 
     def judge(
         self,
@@ -78,6 +79,11 @@ class Refusals:
         if refusal is None and not self._round:
             self.pause_ms = None
             return None
+        if refusal is not None:
+            if self._first_ms is None:
+                self._first_ms = now_ms
+            if now_ms - self._first_ms >= timeout_ms:
+                self.lasting = refusal
         if self.is_shut_out:
             self.pause_ms = ROUND_PAUSE_MS
             return refusal
@@ -88,11 +94,11 @@ class Refusals:
         refused, self._round = [each for each in self._round if each is not None], []
         self._count += len(refused)
         logins = [each for each in refused if not isinstance(each, CertificateRefused)]
-        if self._first_ms is None:
-            self._first_ms = now_ms
-        if now_ms - self._first_ms >= timeout_ms:
-            self.pause_ms = ROUND_PAUSE_MS
-            return (logins or refused)[0]
+        if logins:
+            if self._first_login_ms is None:
+                self._first_login_ms = now_ms
+            if not is_running or now_ms - self._first_login_ms >= timeout_ms:
+                return logins[0]
         if is_running and self._count < REFUSALS_MIN:
             return None
         self.pause_ms = ROUND_PAUSE_MS

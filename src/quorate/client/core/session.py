@@ -510,7 +510,7 @@ class SessionCore(SessionState):
         if isinstance(verdict, (CertificateRefused, PasswordRefused)):
             self.refusal, self.last_failure, self._hang_up = verdict, str(verdict), True
             self.traffic.refuse(verdict)
-            self._refusals.verdict = verdict
+            self._refusals.lasting = verdict
             if isinstance(verdict, PasswordRefused) and not self._refusals.is_shut_out:
                 # A handshake precedes each login, and would renew the session and its locks.
                 # All further attempts share one new session, which owns nothing.
@@ -524,8 +524,8 @@ class SessionCore(SessionState):
 
     @property
     def lasting_refusal(self) -> QuorateError | None:
-        """Like ``refusal``, but kept during further attempts, until the session is connected."""
-        return self.failure or self._refusals.verdict
+        """Why the session is kept out, if that is more than an outage; None once it connects."""
+        return self.failure or self._refusals.lasting
 
     @property
     def _is_running(self) -> bool:
