@@ -686,6 +686,7 @@ class Client:
         await discover_service(self._engine, self._due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
 
+    @one_write
     async def _reshard(
         self,
         name: str,

@@ -51,7 +51,9 @@ class EnteredBlock(Block):
 
     def guards_caller(self) -> bool:
         """Whether it still guards the current context. After False, the caller must drop it."""
-        if self.is_released or self._pid != os.getpid():  # a forked child cannot follow the hold
+        if self.is_released and self not in _BEGUN.get():
+            return False
+        if self._pid != os.getpid():  # a forked child cannot follow the hold
             return False
         if self.has_ended and (token := self._token) is not None:
             try:
@@ -113,14 +115,11 @@ def _set(blocks: Iterable[EnteredBlock]) -> None:
 
 def require_holds(where: str) -> ContextGuard | None:
     """Return the caller's guard, if any; raise ``HoldLostBefore`` if it may not write."""
-    for begun in _BEGUN.get():
-        if begun.is_released:
-            raise refusal_of(where, begun.holder, NOT_AWAITED)
     blocks = _valid_blocks()
     if len(blocks) != len(_blocks()):
         _set(blocks)
     for block in blocks:
-        if reason := block.doubt():
+        if reason := NOT_AWAITED if block.is_released else block.doubt():
             raise refusal_of(where, block.holder, reason)
     return GUARD.get()
 
@@ -165,7 +164,6 @@ def unguarded_context() -> Context:
     """A copy of the current context without its guard, for work that is no part of a block."""
     context = copy_context()
     context.run(GUARD.set, None)
-    context.run(_BEGUN.set, ())
     return context
 
 

@@ -54,15 +54,16 @@ async def test_a_call_whose_hold_is_lost_while_it_runs_is_not_saved(on):
 
 
 @staged
-async def test_a_call_that_outlives_a_released_hold_is_saved_once(on):
-    """The worker refuses it, and the caller sends it again without that hold."""
+async def test_a_call_that_outlives_a_released_hold_is_not_saved(on):
+    """It would take effect under the next holder."""
     await on.worker(Slow)
     slow = on.client.actor("a", Slow)
     async with on.client.lock("/l"):
         late = asyncio.create_task(slow.add(2))
         await asyncio.sleep(1)
-    await late
-    assert await slow.read() == 1
+    with pytest.raises(quorate.HoldLostBefore):
+        await late
+    assert await slow.read() == 0
 
 
 @staged

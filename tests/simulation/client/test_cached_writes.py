@@ -586,7 +586,8 @@ async def test_a_write_keeps_its_pin_when_its_block_ends(cluster, ann, bob):
 async def set_in_a_transact(client):
     async def change(it):
         await it.get("/a/x")
-        it.set("/a/x", b"new")
+        async with client.lock("/inner"):  # which rebuilds the guard
+            it.set("/a/x", b"new")
 
     await client.transact(change)
 
@@ -602,7 +603,7 @@ OF_SEVERAL_STEPS = {
 
 
 @pytest.mark.parametrize("name", OF_SEVERAL_STEPS)
-@catches(rewritten(guards.require_holds, "if begun.is_released:", "if False:"))
+@catches(rewritten(guards.require_holds, "NOT_AWAITED if block.is_released else ", ""))
 def test_a_call_of_several_steps_ends_with_its_block(name):
     """Its later steps would take effect under the next holder."""
 

@@ -240,13 +240,9 @@ class Stub:
         blocks = [it for it in guard.blocks if it.is_near(engine)] if guard else []
         return tuple(block.holder.wire_path.decode() for block in blocks[-HOLDS_MAX:])
 
-    def _is_repeated(self, answer: bytes, holds: tuple[str, ...]) -> bool:
-        """Whether to make a call again, because it was refused for a hold that is released."""
-        if answer != _HOLD_IS_GONE:
-            return False
-        if self._holds() == holds:
+    def _require_kept_holds(self, answer: bytes) -> None:
+        if answer == _HOLD_IS_GONE:
             raise HoldLostBefore(f"call {self!r}: it was not done, because {HOLD_IS_GONE}")
-        return True
 
     def _tell_work(self) -> None:
         if (work := WORK.get()) is not None and not self.method.is_query:
@@ -266,8 +262,8 @@ class Stub:
             self._tell_work()
             stop = self.begin(caller, asked, partial(_resolve, future), holds)
         answer = await _answer(future, stop)
-        if holds and self._is_repeated(answer, holds):
-            return await self._call(asked)
+        if holds:
+            self._require_kept_holds(answer)
         return self.method.read(answer)
 
 
@@ -299,8 +295,8 @@ class BlockingStub(Stub):
             )
 
         answer: Any = scope.engine.with_driver(call)
-        if holds and self._is_repeated(answer, holds):
-            return self._block(asked)
+        if holds:
+            self._require_kept_holds(answer)
         return self.method.read(answer)
 
 

@@ -666,6 +666,7 @@ class Client:
         discover_service(self._engine, self._due(timeout_ms))
         return groups_of(self._engine.core, self._engine.router, self._root)
 
+    @one_write
     def _reshard(
         self,
         name: str,
