@@ -8,7 +8,7 @@ import pytest
 from kazoo.client import KazooClient
 
 import quorate
-from support.harness import HOST, Cluster, SteadyCluster, run_quorate
+from support.harness import HOST, Cluster, SteadyCluster, run_quorate, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -30,7 +30,19 @@ def test_a_restored_node_grants_no_lock_while_an_old_holder_is_sure(tmp_path: Pa
         member = "--data", str(new.nodes[1].data), "--id", "1", "--cluster", new.members
         assert "grants no lock" in run_quorate("snapshot", "restore", backup, *member).stdout
         began = time.monotonic()
-        new.start()
+        (node := new.nodes[1]).start()
+        wait_until(
+            lambda: "old caches" in (node.status() or {}).get("why_not_serving", ""), 8, "it waits"
+        )
+        admin = f"{HOST}:{node.admin_port}"
+        for asked in (
+            ("status", "--servers", new.servers),
+            ("cluster", "status", "--admin", admin),
+        ):
+            done = run_quorate(*asked)
+            assert (done.returncode, "waits up to 8 s" in done.stdout) == (1, True), done.stdout
+        new.wait_serving()
+        assert time.monotonic() - began >= 8
         kazoo = KazooClient(new.servers, timeout=4)
         kazoo.start()
         session = kazoo.client_id

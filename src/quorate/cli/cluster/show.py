@@ -13,6 +13,7 @@ from quorate.cli.common.messages import Leaderless, no_quorum
 from quorate.cli.common.options import EXIT_AT_RISK, json_option, print_json, strict_option
 from quorate.errors import NoQuorum
 from quorate.node.admin.explanations import missing_links, missing_voters
+from quorate.protocol.cache_marks import AWAITS_COPIES
 from quorate.replication.health import JUST_STARTED
 
 _POLL_SECONDS = 0.05
@@ -46,6 +47,8 @@ def status(strict: bool, admin: str, as_json: bool) -> None:
         if view.members:
             click.echo()
             _show_table(view, addresses=False)
+    if any(page.get("why_not_serving") == AWAITS_COPIES for page in pages.values()):
+        raise SystemExit(1)
     if strict and view.is_at_risk:
         raise SystemExit(EXIT_AT_RISK)
 

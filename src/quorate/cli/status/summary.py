@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from quorate.cli.common import messages
 from quorate.node.admin.explanations import distinct
+from quorate.protocol.cache_marks import AWAITS_COPIES
 
 _LEADING = ("leader", "standalone")
 _FOLLOWING = ("follower", "observer")
@@ -162,7 +163,7 @@ def _judge(servers: list[ServerStatus], answers: list[tuple[str, Metrics | None]
     replies = [(server, found or {}) for server, (_, found) in zip(servers, answers, strict=True)]
     # A follower repeats its leader's last report, so the leader's own answer comes first.
     informed = [(server, found) for server, found in replies if _TOLERATES in found]
-    if informed and all("zk_quorate_group_refused" in found for _, found in informed):
+    if informed and all(_gives_no_session(found) for _, found in informed):
         verdict = "these servers give no client a session"
         return ClusterStatus(servers, None, None, None, _notes(replies), why_no_leader=verdict)
     if not leading and not informed:
@@ -181,6 +182,10 @@ def _judge(servers: list[ServerStatus], answers: list[tuple[str, Metrics | None]
     notes += _notes([(server, found), *replies])
     notes += _objects(leader, found)
     return ClusterStatus(servers, leader, voters, tolerated, notes, whole)
+
+
+def _gives_no_session(found: Metrics) -> bool:
+    return "zk_quorate_group_refused" in found or AWAITS_COPIES in found.get("zk_quorate_notes", "")
 
 
 def _why_no_leader(replies: list[tuple[ServerStatus, Metrics]]) -> str:
