@@ -185,7 +185,9 @@ def test_the_programs_use_every_public_method():
 
     def note(frame, event, _):
         if event == "call" and frame.f_back.f_code.co_filename == random_programs.__file__:
-            called.add(frame.f_code.co_qualname)
+            name = frame.f_code.co_qualname
+            is_wrapper = name.startswith("one_write.")
+            called.add(frame.f_locals["call"].__qualname__ if is_wrapper else name)
 
     sys.setprofile(note)
     try:
