@@ -26,7 +26,7 @@ from quorate.client.errors import (
 )
 from quorate.client.guards import GUARD
 from quorate.client.placement import core_of
-from quorate.client.recipes.guarded import write
+from quorate.client.recipes.guarded import one_write, write
 from quorate.client.recipes.hold import Hold
 from quorate.client.values import OPEN_ACL, AclEntry, Created, Stat, Znode
 from quorate.errors import QuorateError, UsageError
@@ -351,6 +351,7 @@ async def transact[T](
         await engine.sleep(pause_ms)
 
 
+@one_write
 async def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]:
     """Send a transaction. Refuse ``if_unchanged`` on ZooKeeper, which would disconnect."""
     while not (engine.core.is_own or engine.router) and multi.has_unchanged:

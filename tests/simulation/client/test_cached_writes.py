@@ -620,6 +620,20 @@ def test_a_call_of_several_steps_ends_with_its_block(name):
     run()
 
 
+@catches(rewritten(guards.EnteredBlock.guards_caller, " and self not in _BEGUN.get()", ""))
+@in_virtual_time(objects=OBJECTS)
+async def test_a_command_that_waits_for_its_turn_ends_with_its_block(cluster, ann, bob):
+    """Its client is not connected, and so first asks whether there are groups."""
+    with cluster.cut(bob):
+        await until(lambda: bob.state is not quorate.State.CONNECTED)
+        async with ann.lock("/lock"):
+            late = asyncio.create_task(bob.object("/hits", SharedCounter).add())
+            await asyncio.sleep(0)
+    with pytest.raises(quorate.HoldLostBefore, match="without waiting"):
+        await late
+    assert await ann.exists("/hits") is None
+
+
 @in_virtual_time()
 async def test_a_task_that_outlives_such_a_call_is_free_after_the_block(ann):
     """It has inherited the context of the call."""

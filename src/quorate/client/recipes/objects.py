@@ -79,10 +79,7 @@ class ObjectLink:
         ``prepare`` gets each request and its token first.
         """
         if prepare is None and GUARD.get() is not None:
-            (await wait_for_turn(self._engine, self._begin()))()
-            # A permit that a lost block could not release would last as long as the session.
-            if not (self.is_lock and asked.startswith(b"release ")):
-                return await self._guarded_command(name, asked)
+            return await self._guarded_command(name, asked)
         engine, due_ms = self._engine, self._begin()
         callee = self._callees.get(name) or self._callee(name)
         while True:
@@ -131,6 +128,10 @@ class ObjectLink:
     @one_write
     async def _guarded_command(self, name: bytes, asked: bytes) -> bytes:
         """A blocked command runs out of its session's order, so its holders must know of it."""
+        (await wait_for_turn(self._engine, self._begin()))()
+        # A permit that a lost block could not release would last as long as the session.
+        if self.is_lock and asked.startswith(b"release "):
+            return await self.command(name, asked, lambda _request, _token: None)
         noted: list[tuple[ContenderCore, requests.Request[bytes]]] = []
 
         def prepare(request: requests.Request[bytes], token: int) -> None:

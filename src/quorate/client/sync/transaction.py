@@ -27,7 +27,7 @@ from quorate.client.guards import GUARD
 from quorate.client.placement import core_of
 from quorate.client.sync.caller import CALLS_OVERLAP, checked_work
 from quorate.client.sync.engine import Engine
-from quorate.client.sync.recipes.guarded import write
+from quorate.client.sync.recipes.guarded import one_write, write
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.values import OPEN_ACL, AclEntry, Created, Stat, Znode
 from quorate.errors import QuorateError, UsageError
@@ -352,6 +352,7 @@ def transact[T](
         engine.sleep(pause_ms)
 
 
+@one_write
 def call_multi(engine: Engine, multi: requests.Multi) -> list[str | Stat | None]:
     """Send a transaction. Refuse ``if_unchanged`` on ZooKeeper, which would disconnect."""
     while not (engine.core.is_own or engine.router) and multi.has_unchanged:
